@@ -56,6 +56,8 @@ export type CloudStep = StepDescription &
 export interface ChangeHosts {
   action: HostsAction
   nodes: readonly string[]
+  /** The masters that the plan leads to, if a swap has made them differ from the declared ones. */
+  masters?: readonly string[]
   /** Members of etcd that vote after this step. */
   votersAfter: number
   /** Members that vote while this step runs, if some restart. */
@@ -115,6 +117,7 @@ export type HostsAction =
   | 'found-cluster'
   | 'join-hosts'
   | 'prepare-masters'
+  | 'prepare-spares'
   | 'certify-masters'
   | 'name-endpoint'
   | 'use-endpoint'

@@ -3,7 +3,7 @@ import { assignSeats, groupWithDefaults } from './defaults.ts'
 import { withoutV } from './kubernetes-version.ts'
 import { hostGroups, inSeatOrder, nodeGroup } from './master-groups.ts'
 import { andList } from './nearest.ts'
-import type { BalancerSpec, ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
+import type { BalancerSpec, ClusterSpec, Declaration, HostSpec, InstanceGroupSpec } from './types.ts'
 
 export const withVersion = ({ cluster, groups }: Declaration, version: string): Declaration => ({
   cluster: { ...cluster, spec: { ...cluster.spec, kubernetesVersion: withoutV(version) } },
@@ -118,11 +118,19 @@ function freeName(base: string, groups: readonly InstanceGroupSpec[]): string {
   }
 }
 
+export interface HostRoles {
+  /** Default: those that it has. */
+  masters?: readonly string[] | undefined
+  /** Default: those that it has. One that becomes a master passes its role to a master that leaves. */
+  spares?: readonly string[] | undefined
+}
+
 /**
- * Chooses the masters of a cluster on existing hosts.
+ * Chooses the masters and spares of a cluster on existing hosts.
  * @throws InvalidInputError for other clusters and unknown hosts
  */
-export function withHostMasters({ cluster }: Declaration, masters: readonly string[]): Declaration {
+export function withHostRoles(declaration: Declaration, roles: HostRoles): Declaration {
+  const { cluster } = declaration
   const { name } = cluster.metadata
   const { hosts } = cluster.spec
   if (!hosts)
@@ -131,22 +139,40 @@ export function withHostMasters({ cluster }: Declaration, masters: readonly stri
       [],
       `Use \`holdfast scale cluster ${name} --masters 3\`.`,
     )
-  const unknown = masters.filter((master) => !hosts.some((host) => host.name === master))
+  const named = (role: HostSpec['role']): string[] =>
+    hosts.flatMap((host) => (host.role === role ? host.name : []))
+  const { masters = named('master') } = roles
+  const {
+    spares = [...named('spare'), ...named('master')]
+      .filter((one) => !masters.includes(one))
+      .slice(0, named('spare').length),
+  } = roles
+  const both = spares.filter((one) => masters.includes(one))
+  if (both.length > 0)
+    throw new InvalidInputError(
+      `${andList(both)} cannot be both a master and a spare`,
+      [],
+      'Name the other masters with --masters.',
+    )
+  const unknown = [...masters, ...spares].filter((one) => !hosts.some((host) => host.name === one))
   if (unknown.length > 0)
     throw new InvalidInputError(
       `${name} has no host ${unknown.join(', ')}`,
       [],
       `Its hosts are ${andList(hosts.map((host) => host.name))}. Add others with \`holdfast edit cluster ${name}\`.`,
     )
-  const changed = hosts.map((host) => ({
-    ...host,
-    role: masters.includes(host.name) ? ('master' as const) : ('node' as const),
-  }))
-  return {
-    cluster: { ...cluster, spec: { ...cluster.spec, hosts: changed } },
-    groups: hostGroups(name, changed),
-  }
+  const roleOf = (host: string): HostSpec['role'] =>
+    masters.includes(host) ? 'master' : spares.includes(host) ? 'spare' : 'node'
+  return withHosts(
+    declaration,
+    hosts.map((host) => ({ ...host, role: roleOf(host.name) })),
+  )
 }
+
+export const withHosts = ({ cluster }: Declaration, hosts: HostSpec[]): Declaration => ({
+  cluster: { ...cluster, spec: { ...cluster.spec, hosts } },
+  groups: hostGroups(cluster.metadata.name, hosts),
+})
 
 /** @throws InvalidInputError for clusters on other clouds. */
 export function withBalancer({ cluster, groups }: Declaration, balancer: BalancerSpec): Declaration {
@@ -161,10 +187,8 @@ export function withBalancer({ cluster, groups }: Declaration, balancer: Balance
 }
 
 /** Forgets an existing host. */
-export function withoutHost({ cluster }: Declaration, name: string): Declaration {
-  const hosts = (cluster.spec.hosts ?? []).filter((host) => host.name !== name)
-  return {
-    cluster: { ...cluster, spec: { ...cluster.spec, hosts } },
-    groups: hostGroups(cluster.metadata.name, hosts),
-  }
-}
+export const withoutHost = (declaration: Declaration, name: string): Declaration =>
+  withHosts(
+    declaration,
+    (declaration.cluster.spec.hosts ?? []).filter((host) => host.name !== name),
+  )

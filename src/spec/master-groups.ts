@@ -65,6 +65,8 @@ export const mastersAmong = (hosts: readonly HostSpec[]): HostSpec[] =>
 export const poolAmong = (hosts: readonly HostSpec[]): HostSpec[] =>
   hosts.filter(({ role }) => role !== 'node')
 
+export const hasSpares = (hosts: readonly HostSpec[]): boolean => hosts.some(({ role }) => role === 'spare')
+
 /** A spare is a worker until it replaces a master. */
 export const roleOf = ({ role }: Pick<HostSpec, 'role'>): Role => (role === 'master' ? 'master' : 'node')
 

@@ -6,7 +6,7 @@ import { silent } from '../../src/base/events.ts'
 import { resolveHome } from '../../src/base/system/home.ts'
 import type { CloudName } from '../../src/clouds/registry.ts'
 import { openCluster, openOperation } from '../../src/operations/operation.ts'
-import { withBalancer, withHostMasters, withMasters } from '../../src/spec/change.ts'
+import { withBalancer, withHostRoles, withMasters } from '../../src/spec/change.ts'
 import { clusterWithDefaults } from '../../src/spec/defaults.ts'
 import { API_VERSION, type Declaration } from '../../src/spec/types.ts'
 import { writeCluster } from '../../src/spec/write.ts'
@@ -96,7 +96,7 @@ const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
   'Dead machines are replaced automatically': hasAgent,
   'Damaged etcd members are repaired automatically': hasAgent,
   '`scale`': accepts((declaration) => withMasters(declaration, 3)),
-  '`convert`, `host`': accepts((declaration) => withHostMasters(declaration, ['a'])),
+  '`convert`, `host`': accepts((declaration) => withHostRoles(declaration, { masters: ['a'] })),
   "Choice of the API's load balancer": accepts((declaration) =>
     withBalancer(declaration, { kind: 'per-node' }),
   ),

@@ -1,6 +1,5 @@
 import { readdir, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import type { EtcdName } from '../../spec/types.ts'
 import { tailOf } from '../settings/log-tail.ts'
 
 /** What etcd 3.6 and 3.7 log when its data is damaged, usually right before it exits. */
@@ -38,14 +37,15 @@ const crash = /nil pointer dereference(\n.*){0,8}etcdserver\.bootstrap\(/
 /**
  * Finds the line in etcd's newest log that reports damaged data; undefined if there is none. Logs older than the
  * disk's stamp belong to an earlier member.
+ * @param name what follows `etcd-` in the name of its pod
  */
 export async function findCorruption(
-  etcd: EtcdName,
+  name: string,
   stampFile: string,
   podLogs = '/var/log/pods',
 ): Promise<string | undefined> {
-  const folders = (await readdir(podLogs).catch(() => [])).filter((name) =>
-    name.startsWith(`kube-system_etcd-${etcd}-`),
+  const folders = (await readdir(podLogs).catch(() => [])).filter((folder) =>
+    folder.startsWith(`kube-system_etcd-${name}`),
   )
   const files = await Promise.all(
     folders.map(async (folder) => {

@@ -26,6 +26,7 @@ const severities = {
   EtcdDiskSlow: 'warning',
   ApiserverReady: 'normal',
   ApiserverRestarted: 'warning',
+  KubeletRestarted: 'warning',
   CertificatesRenewed: 'normal',
   CoordinatorElected: 'normal',
   DeadNodeDeleted: 'normal',

@@ -1,5 +1,6 @@
 import { messageOf } from '../../base/errors.ts'
 import { timestamp } from '../../base/time-limit.ts'
+import type { HealingNote } from '../../core/healing/leadership.ts'
 import type { Repair, Verdict } from '../../core/repair/decide.ts'
 import { repairPart } from '../../state/store/heartbeats.ts'
 import type { AgentContext } from '../context.ts'
@@ -19,32 +20,66 @@ export interface RepairNotes {
   acted(verdict: Verdict & { do: Repair }, refusal?: unknown): void
 }
 
-/** Tells operators about repairs, through the heartbeat and events. Each change costs a write, so times are fixed. */
+interface NoteBoard {
+  /** @param dueMs the time of the step that the message ends with */
+  note(id: string, message: string, dueMs?: number, suffix?: string): void
+  /** Clears the notes of all other machines. */
+  keep(ids: readonly string[]): void
+}
+
+/** What the agent reports about other machines. Each change costs a write, so times are fixed. */
+function noteBoard(reportWaiting: AgentContext['reportWaiting']): NoteBoard {
+  const reported = new Map<string, { message: string; dueMs: number }>()
+  return {
+    note(id, message, dueMs = 0, suffix = '') {
+      const before = reported.get(id)
+      if (before?.message === message && Math.abs(before.dueMs - dueMs) < toleranceMs) return
+      reported.set(id, { message, dueMs })
+      reportWaiting(repairPart(id), `${message}${dueMs === 0 ? '' : ` at ${timestamp(dueMs)}`}${suffix}`)
+    },
+    keep(ids) {
+      for (const id of reported.keys())
+        if (!ids.includes(id) && reported.delete(id)) reportWaiting(repairPart(id), undefined)
+    },
+  }
+}
+
+/** Reports what happens to existing hosts, and clears the notes of all others. */
+export function healingNotes(
+  reportWaiting: AgentContext['reportWaiting'],
+): (notes: readonly HealingNote[]) => void {
+  const board = noteBoard(reportWaiting)
+  return (notes) => {
+    const byHost = [...Map.groupBy(notes, ({ host }) => host)].slice(0, mostNotes)
+    board.keep(byHost.map(([host]) => host))
+    for (const [host, own] of byHost) {
+      // The step that comes first ends the line, followed by its time.
+      const sorted = own.toSorted(
+        (one, other) => (other.inMs ?? Number.MAX_VALUE) - (one.inMs ?? Number.MAX_VALUE),
+      )
+      const inMs = sorted.at(-1)?.inMs
+      board.note(host, sorted.map(({ text }) => text).join('; '), inMs && Date.now() + inMs)
+    }
+  }
+}
+
+/** Tells operators about repairs, through the heartbeat and events. */
 export function repairNotes(
   { reportWaiting }: Pick<AgentContext, 'reportWaiting'>,
   { wallMs, record }: { wallMs(): number; record: typeof recordEvent },
 ): RepairNotes {
-  const reported = new Map<string, { message: string; dueMs: number }>()
+  const board = noteBoard(reportWaiting)
   const refusals = new Map<string, string>()
-
-  function note(id: string, message: string, dueMs = 0): void {
-    const before = reported.get(id)
-    if (before?.message === message && Math.abs(before.dueMs - dueMs) < toleranceMs) return
-    reported.set(id, { message, dueMs })
-    const when = dueMs === 0 ? '' : ` at ${timestamp(dueMs)}`
-    reportWaiting(repairPart(id), `${message}${when}${refusals.get(id) ?? ''}`)
-  }
+  const note = (id: string, message: string, dueMs?: number): void =>
+    board.note(id, message, dueMs, refusals.get(id))
 
   return {
     show(verdicts) {
       const isLeft = (verdict: Verdict): number => Number(verdict.do === 'leave' || verdict.do === 'queue')
       const shown = verdicts.toSorted((one, other) => isLeft(one) - isLeft(other)).slice(0, mostNotes)
-      for (const id of reported.keys()) {
-        if (shown.some(({ machine }) => machine.id === id)) continue
-        reported.delete(id)
-        refusals.delete(id)
-        reportWaiting(repairPart(id), undefined)
-      }
+      const ids = shown.map(({ machine }) => machine.id)
+      board.keep(ids)
+      for (const id of refusals.keys()) if (!ids.includes(id)) refusals.delete(id)
       for (const verdict of shown) {
         const { machine, problem } = verdict
         if (verdict.do === 'wait')

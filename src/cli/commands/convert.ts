@@ -13,14 +13,16 @@ Examples:
   holdfast host convert shop --masters a,b,c             Show how one master becomes three
   holdfast host convert shop --masters a,b,c --yes       Do it
   holdfast host convert shop --masters a --yes           Go back to one
+  holdfast host convert shop --spares d --yes            d takes the place of a dead master
   holdfast host convert shop --balancer vip=10.0.0.100   The masters share an address
   holdfast host convert shop --undo --yes                Take the last conversion back`
 
 export function registerConvert(parent: CliCommand, cli: Cli): void {
   withChangeOptions(
     parent
-      .subcommand('convert [NAME]', 'Change a running cluster’s masters or load balancer.', examples)
+      .subcommand('convert [NAME]', 'Change a running cluster’s masters, spares or load balancer.', examples)
       .option('--masters <nodes>', 'names of the hosts that will be masters, separated by commas')
+      .option('--spares <nodes>', 'names of the hosts that replace dead masters, or `none`')
       .option(
         '--balancer <kind>',
         'the load balancer for the API: per-node, external=ADDRESS, vip=ADDRESS or nginx=HOST',
@@ -28,11 +30,15 @@ export function registerConvert(parent: CliCommand, cli: Cli): void {
       .addOption(
         new Option('--undo', 'return to the cluster as it was before the last conversion').conflicts([
           'masters',
+          'spares',
           'balancer',
         ]),
       ),
   ).runOnCluster(
-    async (cluster, options: ChangeFlags & { masters?: string; balancer?: string; undo?: boolean }) => {
+    async (
+      cluster,
+      options: ChangeFlags & { masters?: string; spares?: string; balancer?: string; undo?: boolean },
+    ) => {
       const { convertCluster, undoConversion } = await import('../../operations/hosts/convert.ts')
       if (options.undo)
         return planOrChange(cli, options, {
@@ -41,23 +47,24 @@ export function registerConvert(parent: CliCommand, cli: Cli): void {
           run: (operation, name, _change, how) => undoConversion(operation, name, how),
         })
       const masters = options.masters?.split(',').filter(Boolean)
-      if (!masters && options.balancer === undefined)
+      const spares = options.spares === 'none' ? [] : options.spares?.split(',').filter(Boolean)
+      if (!masters && !spares && options.balancer === undefined)
         throw new InvalidInputError(
           'What should change?',
           [],
-          'Add --masters A,B,C, or --balancer vip=ADDRESS.',
+          'Add --masters A,B,C, --spares D, or --balancer vip=ADDRESS.',
         )
-      const [{ withBalancer, withHostMasters }, { parseBalancer }] = await Promise.all([
+      const [{ withBalancer, withHostRoles }, { parseBalancer }] = await Promise.all([
         import('../../spec/change.ts'),
         import('../../spec/balancer.ts'),
       ])
       const balancer = options.balancer === undefined ? undefined : parseBalancer(options.balancer)
       await planOrChange(cli, options, {
         cluster,
-        command: `${cli.command} ${cluster}${flagWords({ masters: masters?.join(','), balancer: options.balancer })}`,
+        command: `${cli.command} ${cluster}${flagWords({ masters: masters?.join(','), spares: options.spares, balancer: options.balancer })}`,
         run: convertCluster,
         change: (declaration) => {
-          const changed = masters ? withHostMasters(declaration, masters) : declaration
+          const changed = masters || spares ? withHostRoles(declaration, { masters, spares }) : declaration
           return balancer ? withBalancer(changed, balancer) : changed
         },
       })

@@ -1,7 +1,9 @@
 import { ports } from '../../base/constants.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
+import { withPresentRoles } from '../../core/healing/roles.ts'
 import type { Machine } from '../../core/inventory.ts'
+import type { HostNode } from '../../core/plan/host-node.ts'
 import { hostGroups, mastersAmong, roleOf } from '../../spec/master-groups.ts'
 import { type ClusterSpec, type Declaration, type HostSpec, hostsZone } from '../../spec/types.ts'
 import { declaredClusters, tryReadDeclared } from '../../state/declared.ts'
@@ -37,11 +39,13 @@ export const openCloud: OpenCloud = ({ home, store, acceptNewHostKeys }) => {
     ssh,
     async observe(name) {
       const hosts = (await declared(name))?.cluster.spec.hosts ?? []
-      const [first] = mastersAmong(hosts)
+      const asked = await Promise.all(hosts.map((host) => askHost(host, ssh(name))))
+      const present = withPresentRoles(hosts, asked)
+      const [first] = mastersAmong(present)
       return {
         ...(first ? { endpoint: { address: first.address, port: ports.apiserver } } : {}),
-        groups: hostGroups(name, hosts).map(({ metadata, spec }) => ({ name: metadata.name, ...spec })),
-        machines: await Promise.all(hosts.map((host) => machineOf(host, ssh(name)))),
+        groups: hostGroups(name, present).map(({ metadata, spec }) => ({ name: metadata.name, ...spec })),
+        machines: present.map((host, at) => machineOf(host, asked[at])),
         volumes: [],
       }
     },
@@ -65,28 +69,41 @@ set -- $(sed 's/.*) //' /proc/1/stat)
 echo $((booted + \${20} / 100))
 sed -n 's/^ *- --advertise-address=//p' /etc/kubernetes/manifests/kube-apiserver.yaml 2>/dev/null || :`
 
-async function machineOf(host: HostSpec, options: SshOptions): Promise<Machine> {
-  const { name, address } = host
-  const role = roleOf(host)
-  const common = {
-    id: name,
-    group: role === 'master' ? `master ${name}` : 'nodes',
-    role,
-    zone: hostsZone,
-    address,
-  }
+interface Answer extends Pick<HostNode, 'name' | 'member' | 'unreachable'> {
+  bootedMs: number
+  /** The address of its apiserver. */
+  advertised?: string
+}
+
+async function askHost(host: HostSpec, options: SshOptions): Promise<Answer> {
+  const { name } = host
   try {
     const [seconds, advertised] = (
       await connectTo(host, options).run(['sh', '-c', machineScript])
     ).stdout.split('\n')
-    return {
-      ...common,
-      address: advertised || address,
-      state: 'running',
-      bootedAt: new Date(Number(seconds) * 1000).toISOString(),
-    }
+    return { name, bootedMs: Number(seconds) * 1000, ...(advertised && { advertised, member: 'voter' }) }
   } catch (error) {
-    return { ...common, state: 'stopped', bootedAt: new Date(0).toISOString(), trouble: messageOf(error) }
+    // A silent master counts as one until a spare runs an apiserver.
+    return {
+      name,
+      bootedMs: 0,
+      unreachable: messageOf(error),
+      ...(host.role === 'master' && { member: 'learner' }),
+    }
+  }
+}
+
+function machineOf(host: HostSpec, { bootedMs = 0, advertised, unreachable }: Partial<Answer> = {}): Machine {
+  const role = roleOf(host)
+  return {
+    id: host.name,
+    group: role === 'master' ? `master ${host.name}` : host.role === 'spare' ? 'spares' : 'nodes',
+    role,
+    zone: hostsZone,
+    address: advertised ?? host.address,
+    state: unreachable ? 'stopped' : 'running',
+    bootedAt: new Date(bootedMs).toISOString(),
+    ...(unreachable && { trouble: unreachable }),
   }
 }
 

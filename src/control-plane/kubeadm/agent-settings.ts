@@ -1,10 +1,13 @@
 import { isDeepStrictEqual } from 'node:util'
+import { healingOf } from '../../spec/healing.ts'
+import { mastersAmong, poolAmong } from '../../spec/master-groups.ts'
 import { CLUSTER_SETTINGS, settingsIn } from '../../spec/settings/types.ts'
 import type { ClusterSpec, Role } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
 import type { HostFacts } from './observe/host-facts.ts'
+import type { PoolAddress } from './settings.ts'
 import { type AgentSettings, clusterIn, hasAddons } from './settings.ts'
 
 /** What one operator wants the agents' settings to contain. */
@@ -32,11 +35,21 @@ export function settingsFor(
   { cluster, agentSha256, backupKey, destination }: DesiredAgentSettings,
   { name, internalIp, role }: { name: string; internalIp: string; role: Role },
   facts: ReadonlyMap<string, Pick<HostFacts, 'settings'>>,
+  nodes: readonly PoolAddress[] = [],
 ): AgentSettings {
   const present = [...facts.values()].flatMap(({ settings }) => settings ?? [])
   const { hosts: _hosts, backups: _backups, balancer: _balancer, ...open } = cluster.spec
   const { extraArgs: _flags, ...etcd } = open.etcd
-  const spec = { ...open, ...Object.fromEntries(CLUSTER_SETTINGS.map((name) => [name, undefined])), etcd }
+  const heals = healingOf(cluster.spec) !== undefined
+  const pool = poolAmong(cluster.spec.hosts ?? []).flatMap(({ name: host }) =>
+    nodes.filter((node) => node.name === host).map(({ address }) => ({ name: host, address })),
+  )
+  const spec = {
+    ...open,
+    ...(heals && { repair: open.repair ?? {} }),
+    ...Object.fromEntries(CLUSTER_SETTINGS.map((name) => [name, undefined])),
+    etcd,
+  }
   const backupKeys = [
     ...new Set([...present.flatMap((one) => one.backupKeys), ...(backupKey ? [backupKey] : [])]),
   ]
@@ -46,6 +59,9 @@ export function settingsFor(
     role,
     agentSha256,
     hasAddons: hasAddons(cluster) || present.some((one) => one.hasAddons),
+    ...(heals && {
+      pool: role === 'master' ? pool.toSorted((one, other) => one.name.localeCompare(other.name)) : [],
+    }),
     ...(role === 'master'
       ? { declaration: writeCluster(cluster), backupKeys: backupKeys.toSorted(), destination }
       : { declaration: writeCluster({ ...cluster, spec }), backupKeys: [] }),
@@ -56,10 +72,23 @@ export function settingsFor(
 export function isSameSettings(one: AgentSettings, other: AgentSettings | undefined): boolean {
   const essence = (settings: AgentSettings): unknown => {
     const { metadata, spec } = clusterIn(settings)
-    const hosts = spec.hosts?.map(({ name, role }) => `${name} ${role}`).sort()
+    // A swap exchanges the roles of a master and a spare.
+    const hosts = [
+      spec.hosts?.map(({ name, role }) => `${name} ${role === 'node'}`).sort(),
+      mastersAmong(spec.hosts ?? []).length,
+    ]
     // Backups and `adopt` take the declared settings from here.
     const declared = [settingsIn(spec, CLUSTER_SETTINGS), spec.etcd.extraArgs]
-    const declaration = [metadata, spec.networking, spec.addons, spec.backups, spec.balancer, hosts, declared]
+    const declaration = [
+      metadata,
+      spec.networking,
+      spec.addons,
+      spec.backups,
+      spec.balancer,
+      spec.repair,
+      hosts,
+      declared,
+    ]
     return JSON.parse(JSON.stringify({ ...settings, declaration }))
   }
   return other !== undefined && isDeepStrictEqual(essence(one), essence(other))

@@ -16,6 +16,8 @@ export const manifestsFolder = inKubernetes('manifests')
 export const stoppedManifests = inKubernetes('holdfast-stopped')
 /** Manifests that a running or interrupted recovery has set aside. */
 export const recoveryManifests = inKubernetes('holdfast-recovery')
+/** The manifests that a spare would run as a master. */
+export const spareManifests = inKubernetes('holdfast-spare')
 /** etcd's manifest, if its data was missing when kubelet started. */
 export const manifestWithoutData = inKubernetes('etcd-without-data.yaml')
 /** etcd's manifest from the time when it could found a cluster. */
@@ -40,6 +42,8 @@ export const placeholderMark = inKubernetes('holdfast-placeholder')
 
 export const stateFolder = '/var/lib/holdfast'
 export const backupsFolder = `${stateFolder}/etcd-backups`
+/** What a master or spare remembers of etcd's generation and disk. */
+export const memberFile = `${stateFolder}/member.json`
 /** What a recovery makes the new data from. */
 export const recoverySnapshot = `${stateFolder}/etcd-rebuild.db`
 /** A master's /etc/kubernetes before Holdfast first changed it. */
@@ -52,6 +56,8 @@ export const gatewayConfig = `${gatewayFolder}/etc/gateway.conf`
 export const settingsFile = '/etc/holdfast/host.json'
 /** The checksums of the agent's files. It is written after them. */
 export const installedFile = '/opt/holdfast/installed'
+/** An operator's command holds a lock on this file. */
+export const operatorLockFile = '/run/holdfast-change'
 /** What the running agent waits for. */
 export const statusFile = '/run/holdfast/agent.json'
 

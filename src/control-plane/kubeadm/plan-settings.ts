@@ -49,12 +49,12 @@ export function withSettings(
     const count = early ? voters : votersAfter
     return hosts
       .filter((host) => roleOf(host) === role && isEarly(host.name) === early)
-      .flatMap(({ name }): ConvertStep[] => {
+      .flatMap(({ name, role: declaredRole }): ConvertStep[] => {
         const own = facts.get(name)
         const fields = changedSettings(own?.fingerprint, wanted)
         const inherits = joining.includes(name)
           ? anyHasEdits || controlPlaneDigest(wanted) !== undefined
-          : editsFileOn(own) === inheritedEditsFile
+          : declaredRole !== 'spare' && editsFileOn(own) === inheritedEditsFile
         const reason =
           (fields.length > 0 && `changes ${andList(fields)}`) ||
           (own?.isConfiguring && 'a change of its settings has not finished') ||

@@ -1,7 +1,8 @@
 import { certificateNames } from '../../core/plan/api-route.ts'
 import { type ConvertStep, planConversion } from '../../core/plan/convert.ts'
 import { type HostNode, type HostsCluster, masterManifests } from '../../core/plan/host-node.ts'
-import { mastersAmong, roleOf } from '../../spec/master-groups.ts'
+import { healingOf } from '../../spec/healing.ts'
+import { hasSpares, mastersAmong, poolAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 import { type DesiredAgentSettings, isSameSettings, settingsFor } from './agent-settings.ts'
 import { endpointName } from './observe/endpoint-choice.ts'
@@ -46,7 +47,10 @@ export function planHosts(
   const joining = missing.filter((host) => !founder.includes(host))
   add('join-hosts', joining, 'become nodes', Math.max(1, voters))
   const later = observed ?? founded(metadata.name, spec, first)
-  const nodes = [...later.nodes, ...joining.map((host) => newNode(host))]
+  const pool = hasSpares(hosts) ? poolAmong(hosts).map(({ name }) => name) : []
+  const nodes = [...later.nodes, ...joining.map((host) => newNode(host))].map(
+    (node): HostNode => (pool.includes(node.name) ? { ...node, isInPool: true } : node),
+  )
   return [...steps, ...planConversion({ ...later, nodes }, wanted, spec.balancer)]
 }
 
@@ -65,11 +69,19 @@ export function withAgents(
   const behind = hosts.filter(({ name, role }) => {
     const internalIp = observed?.nodes.find((node) => node.name === name)?.internalIp ?? ''
     const { settings, waiting } = facts.get(name) ?? {}
-    const lacksKey = role === 'master' && desired.backupKey === undefined
+    const lacksKey = role !== 'node' && desired.backupKey === undefined
     return (
       !waiting ||
       lacksKey ||
-      !isSameSettings(settingsFor(desired, { name, internalIp, role: roleOf({ role }) }, facts), settings)
+      !isSameSettings(
+        settingsFor(
+          desired,
+          { name, internalIp, role: role === 'node' ? role : 'master' },
+          facts,
+          observed?.nodes,
+        ),
+        settings,
+      )
     )
   })
   const lacking = hosts.filter(({ name }) => !facts.get(name)?.hasAgentFiles)
@@ -91,10 +103,17 @@ export function withAgents(
     ...step(
       'start-agent',
       behind,
-      'it renews certificates, takes backups, and keeps the network and add-ons',
+      `it renews certificates, takes backups, and keeps the network and add-ons; ${describeHealing(desired.cluster)}`,
       steps.at(-1)?.votersAfter ?? voters,
     ),
   ]
+}
+
+function describeHealing({ spec }: ClusterSpec): string {
+  if (!healingOf(spec)?.isEnabled) return 'healing is off, unless you declare `repair: {enabled: true}`'
+  return hasSpares(spec.hosts ?? [])
+    ? 'healing is on: a spare replaces a dead master'
+    : 'healing is on, but without a spare, a dead master waits for you'
 }
 
 /** What `found-cluster` leaves. */

@@ -2,10 +2,12 @@ import { HoldfastError, type Problem } from '../../base/errors.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
 import type { Cloud, OperatorContext } from '../../clouds/cloud.ts'
 import { agentBundle, remoteSoftware } from '../../clouds/software.ts'
+import { withPresentRoles } from '../../core/healing/roles.ts'
 import { type ConvertStep, nodesIn } from '../../core/plan/convert.ts'
 import { planUncordonHosts } from '../../core/plan/take-back.ts'
 import { versionProblems } from '../../core/plan/versions.ts'
 import { componentNames } from '../../core/quorum/components.ts'
+import { withHostRoles, withHosts } from '../../spec/change.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 import { tryReadDeclared } from '../../state/declared.ts'
@@ -31,6 +33,7 @@ import { backupsOfHosts } from './etcd/backups.ts'
 import { fetchEvents } from './observe/events.ts'
 import { planHosts, withAgents } from './plan.ts'
 import { withSettings } from './plan-settings.ts'
+import { currentSpares, swapProblems, withSpares } from './plan-spares.ts'
 import { upgradePlan } from './plan-upgrade.ts'
 import { changeHosts } from './steps/change-hosts.ts'
 import type { StepContext } from './steps/step-context.ts'
@@ -42,7 +45,20 @@ export interface KubeadmProvider extends ControlPlaneProvider {
   access(cluster: ClusterSpec): Access
   /** For a command that carries out steps of its own. */
   stepContext(cluster: ClusterSpec): StepContext
+  /** This command chooses the masters and spares itself. So its plans follow the declared roles, also after a swap. */
+  followDeclaredRoles(): void
 }
+
+interface HostsPlan {
+  /** With the roles that the plan leads to. */
+  cluster: ClusterSpec
+  observation: HostsObservation
+  steps: ConvertStep[]
+  problems: Problem[]
+}
+
+const masterNames = ({ spec }: ClusterSpec): string[] =>
+  mastersAmong(spec.hosts ?? []).map(({ name }) => name)
 
 /** Control planes whose manifests and keys kubeadm keeps on the masters. Their machines are changed in place, over SSH. */
 export function kubeadmProvider(context: OperatorContext, cloud: Cloud): KubeadmProvider {
@@ -54,6 +70,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
   const accesses = new Map<string, Access>()
   /** A plan needs the same observation twice. */
   const observations = new WeakMap<ClusterSpec, Promise<HostsObservation>>()
+  let keepsSwaps = true
 
   function access({ metadata, spec }: ClusterSpec, failsFast = false): Access {
     const options = cloud.ssh?.(metadata.name) ?? context
@@ -78,22 +95,23 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     ...access(cluster),
     ...software,
     cluster,
-    wanted: mastersAmong(cluster.spec.hosts ?? []).map(({ name }) => name),
+    wanted: masterNames(cluster),
     agents,
     store,
     drain: {},
     progress: () => {},
   })
 
-  async function planOf(
-    declaration: Declaration,
-  ): Promise<{ observation: HostsObservation; steps: ConvertStep[]; problems: Problem[] }> {
-    const { cluster } = declaration
-    const { kubernetesVersion: wanted, hosts = [] } = cluster.spec
-    const observing = observations.get(cluster) ?? observeHosts(access(cluster), hosts)
-    observations.set(cluster, observing)
+  async function planOf(stored: Declaration): Promise<HostsPlan> {
+    const stated = stored.cluster
+    const { kubernetesVersion: wanted, hosts = [] } = stated.spec
+    const observing = observations.get(stated) ?? observeHosts(access(stated), hosts)
+    observations.set(stated, observing)
     const observation = await observing
     const { observed, facts } = observation
+    const declaration =
+      observed && keepsSwaps ? withHosts(stored, withPresentRoles(hosts, observed.nodes)) : stored
+    const { cluster } = declaration
     const upgrade = observed
       ? await upgradePlan(access(cluster), observed, wanted)
       : { steps: [], problems: [] }
@@ -113,10 +131,22 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
         ? versionProblems(wanted, [observed.version])
         : []
     const desired = await desiredAgentSettings(store, cluster, await agents.sha256())
+    const current = observed ? await currentSpares(access(cluster), cluster, observed) : []
+    const [masters, isSwapped] = [
+      masterNames(cluster),
+      masterNames(cluster).join() !== masterNames(stated).join(),
+    ]
     return {
+      cluster,
       observation,
-      steps: withAgents(steps, desired, observed, facts),
-      problems: [...downgrade, ...upgrade.problems],
+      steps: withAgents(withSpares(steps, cluster, observation, current), desired, observed, facts).map(
+        (step) => (isSwapped ? { ...step, masters } : step),
+      ),
+      problems: [
+        ...downgrade,
+        ...upgrade.problems,
+        ...(observed && keepsSwaps ? swapProblems(stated, cluster, observed) : []),
+      ],
     }
   }
 
@@ -124,6 +154,9 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     agents,
     access,
     stepContext: contextOf,
+    followDeclaredRoles() {
+      keepsSwaps = false
+    },
     async open(declaration) {
       const { cluster } = declaration
       return kubeadmControlPlane({
@@ -135,9 +168,8 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       })
     },
     async check(declaration) {
-      const { cluster } = declaration
-      if (!cluster.spec.hosts) return [noHosts]
-      const { observation, steps, problems } = await planOf(declaration)
+      if (!declaration.cluster.spec.hosts) return [noHosts]
+      const { cluster, observation, steps, problems } = await planOf(declaration)
       const { observed, unreachable } = observation
       const isNew =
         nodesIn(steps, 'found-cluster').length > 0 &&
@@ -165,7 +197,9 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       if (!('votersAfter' in step)) throw notHere()
       const progress = (detail: string): void =>
         reportStep({ type: 'step-progress', id: `${step.action} ${step.where}`, detail })
-      await changeHosts({ ...contextOf((await read(cluster)).cluster), progress, drain }, step)
+      const stored = await read(cluster)
+      const declaration = step.masters ? withHostRoles(stored, { masters: step.masters }) : stored
+      await changeHosts({ ...contextOf(declaration.cluster), progress, drain }, step)
     },
     withOperatorLock: async (cluster, action) => withOperatorLock(cluster, await mastersOf(cluster), action),
     masterComponents: componentNames.filter((name) => name !== 'etcd-events'),

@@ -9,6 +9,7 @@ export interface AgentSettings {
   node: string
   /** Its InternalIP. */
   address: string
+  /** A spare has the settings of a master, so that a swap does not change them. */
   role: Role
   /** The cluster's document. */
   declaration: string
@@ -19,20 +20,33 @@ export interface AgentSettings {
   backupKeys: string[]
   /** Masters only: the record of the backups' destination. */
   destination?: string | undefined
+  /** Only if the declaration says how the cluster heals: its masters and spares. Workers get an empty list. */
+  pool?: PoolAddress[] | undefined
 }
 
-export const settingsFormat: Format<AgentSettings> = jsonFormat(
-  object<AgentSettings>({
-    node: string,
-    address: string,
-    role: oneOf('master', 'node'),
-    declaration: string,
-    agentSha256: string,
-    hasAddons: boolean,
-    backupKeys: listOf(string),
-    destination: optional(string),
-  }),
-)
+export interface PoolAddress {
+  name: string
+  /** In the network of the control plane. */
+  address: string
+}
+
+const shape = object<AgentSettings>({
+  node: string,
+  address: string,
+  role: oneOf('master', 'node'),
+  declaration: string,
+  agentSha256: string,
+  hasAddons: boolean,
+  backupKeys: listOf(string),
+  destination: optional(string),
+  pool: optional(listOf(object<PoolAddress>({ name: string, address: string }))),
+})
+
+/** Only a cluster that heals gets version 2. An earlier release would undo its swaps, so it has to refuse such a cluster. */
+export const settingsFormat: Format<AgentSettings> = {
+  ...jsonFormat(shape, 2),
+  write: (settings) => jsonFormat(shape, settings.pool ? 2 : 1).write(settings),
+}
 
 export const clusterIn = ({ declaration }: AgentSettings): ClusterSpec =>
   parseStoredCluster(declaration, settingsFile)

@@ -1,6 +1,6 @@
 import { sharedAddress } from '../../spec/balancer.ts'
 import type { BalancerSpec } from '../../spec/types.ts'
-import { type Gateway, type HostNode, type HostsCluster, hasTraces, isMaster } from './host-node.ts'
+import { type Gateway, type HostNode, type HostsCluster, hasTraces, isMaster, isSpare } from './host-node.ts'
 
 const loopback = '127.0.0.1'
 
@@ -24,7 +24,7 @@ export const ownApiserver = '127.0.0.2'
  * By default, every node has a balancer of its own, so there is no single point of failure. Masters always have one: while
  * etcd restarts there, the apiserver next to it does not answer, and kubelet would wait for that before it starts etcd
  * again. A worker that becomes a master uses another master until its own apiserver is ready, which needs the balancer's
- * port.
+ * port. In a cluster with spares, all balancers list them too, so that a swap changes none: health checks find the masters.
  */
 export function apiRoute(
   node: HostNode,
@@ -35,8 +35,11 @@ export function apiRoute(
   const serving = nodes.filter((other) => isMaster(other) && !other.unreachable)
   const staying = serving.filter(({ name }) => wanted.includes(name))
   const shared = sharedAddress(balancer, nodes)
-  if (isMaster(node) && wanted.includes(node.name)) {
-    const others = staying.filter(({ name }) => name !== node.name).map(({ address }) => address)
+  const pool = nodes.filter(({ isInPool }) => isInPool)
+  const listed = pool.length > 0 ? pool : staying
+  const keepsPortFree = node.isInPool && (isSpare(node, wanted) || node.targets.includes(ownApiserver))
+  if ((isMaster(node) && wanted.includes(node.name)) || keepsPortFree) {
+    const others = listed.filter(({ name }) => name !== node.name).map(({ address }) => address)
     return {
       address: node.address,
       targets: [ownApiserver, ...others].sort(),
@@ -48,7 +51,7 @@ export function apiRoute(
   const [next] = staying.length > 0 ? staying : serving
   if (wanted.includes(node.name) || hasTraces(node))
     return { address: next?.address ?? loopback, targets: [] }
-  const masters = staying.map(({ address }) => address).sort()
+  const masters = listed.map(({ address }) => address).sort()
   if (!shared) return { address: loopback, targets: masters }
   const isGateway = balancer?.kind === 'nginx' && node.address === shared
   return {
@@ -85,7 +88,9 @@ export const certificateNames = (
 ): readonly string[] => [
   endpoint.name,
   loopback,
-  ...nodes.filter(({ name, member }) => wanted.includes(name) || member).map(({ address }) => address),
+  ...nodes
+    .filter(({ name, member, isInPool }) => wanted.includes(name) || member || isInPool)
+    .map(({ address }) => address),
   ...[sharedAddress(balancer, nodes)].filter((address) => address !== undefined),
 ]
 

@@ -4,6 +4,7 @@ import { majority } from '../quorum/majority.ts'
 import type { ChangeHosts, StepDescription } from '../steps.ts'
 import { apiRoute, certificateNames, hasRoute } from './api-route.ts'
 import {
+  actsAsMaster,
   asMaster,
   type HostNode,
   type HostsCluster,
@@ -20,6 +21,10 @@ export type ConvertStep = StepDescription & ChangeHosts
 export const nodesIn = (steps: readonly ConvertStep[], ...actions: ConvertStep['action'][]): string[] => [
   ...new Set(steps.flatMap(({ action, nodes }) => (actions.includes(action) ? nodes : []))),
 ]
+
+/** In an upgrade, a spare cannot be compared with the masters, because neither has its final version yet. */
+export const sparesToExamine = (steps: readonly ConvertStep[]): string[] =>
+  nodesIn(steps, 'upgrade-node').length > 0 ? [] : nodesIn(steps, 'prepare-spares')
 
 /** Whether a master gets another manifest of etcd, so that it cannot found a cluster. */
 export const restartsEtcd = (nodes: readonly HostNode[], steps: readonly ConvertStep[]): boolean =>
@@ -39,10 +44,14 @@ export function planConversion(
   let voters = nodes.filter(({ member }) => member === 'voter').length
   const named = (some: readonly HostNode[]) => some.map(({ name }) => name)
   const add = (step: Omit<ConvertStep, 'votersAfter'>) => steps.push({ ...step, votersAfter: voters })
-  const leaving = nodes.filter((node) => !wanted.includes(node.name) && hasTraces(node))
+  const leaving = nodes.filter(
+    (node) => !wanted.includes(node.name) && (node.isInPool ? actsAsMaster(node) : hasTraces(node)),
+  )
   const retire = (node: HostNode) => {
     if (node.member === 'voter') voters -= 1
-    const reason = node.unreachable ? 'it does not answer' : 'becomes a worker; its pods keep running'
+    const reason = node.unreachable
+      ? 'it does not answer'
+      : `becomes a ${node.isInPool ? 'spare' : 'worker'}; its pods keep running`
     add({ action: 'retire-master', nodes: [node.name], where: `master ${node.name}`, reason })
   }
   // Only a dead master's member is removed now. Its files are removed when its host is back.
@@ -84,7 +93,7 @@ export function planConversion(
   const misrouted = nodes.filter(
     (node) =>
       !node.unreachable &&
-      !leaving.includes(node) &&
+      (node.isInPool || !leaving.includes(node)) &&
       !hasRoute(node, apiRoute(node, nodes, wanted, balancer)),
   )
   if (misrouted.length > 0)
@@ -201,7 +210,7 @@ const reasons = {
 /** `10.0.0.1 (host-a), …`: what an external load balancer needs to know. */
 export const forwardingTo = (nodes: readonly HostNode[], wanted: readonly string[]): string =>
   nodes
-    .filter(({ name }) => wanted.includes(name))
+    .filter(({ name, isInPool }) => wanted.includes(name) || isInPool)
     .map(({ name, address }) => `${address} (${name})`)
     .join(', ')
 

@@ -30,6 +30,10 @@ export interface HostNode {
   memberId?: string
   /** Why its voter does not work. */
   memberError?: string
+  /** The cluster has spares, and this host is declared as a master or a spare. */
+  isInPool?: true
+  /** It keeps the manifests that it would run as a master. */
+  hasSpareManifests?: true
   /** Holdfast has begun to make it a master, so it may have the cluster's keys. */
   wasPromoted?: true
   /** Has the cluster's keys, and certificates and kubeconfigs of its own. */
@@ -93,13 +97,17 @@ export const asMaster = (node: HostNode): HostNode => ({
   manifests: masterManifests,
 })
 
+/** Should be ready to take a master's place. */
+export const isSpare = (node: HostNode, wanted: readonly string[]): boolean =>
+  node.isInPool === true && !wanted.includes(node.name)
+
 /** Whether ordinary pods can run there once it is a worker. */
 const canRunPods = ({ unreachable, isReserved }: HostNode): boolean => !unreachable && !isReserved
 
 /** New masters get the taint if a present master has it and a worker remains to run pods. */
 export const taintsNewMasters = (nodes: readonly HostNode[], wanted: readonly string[]): boolean =>
   nodes.some(({ isTainted }) => isTainted) &&
-  nodes.some((node) => !wanted.includes(node.name) && canRunPods(node))
+  nodes.some((node) => !wanted.includes(node.name) && !node.isInPool && canRunPods(node))
 
 /** The masters that must lose their taint, because the last node that runs pods leaves the cluster. */
 export function mastersToUntaint(nodes: readonly HostNode[], leaving: readonly string[]): HostNode[] {
@@ -108,12 +116,12 @@ export function mastersToUntaint(nodes: readonly HostNode[], leaving: readonly s
   return nodes.some(({ name, isTainted }) => leaving.includes(name) && !isTainted) ? staying : []
 }
 
-/** Has anything that only masters have. */
-export const hasTraces = (node: HostNode): boolean =>
-  node.member !== undefined ||
-  node.isMarked ||
-  node.wasPromoted === true ||
-  masterManifests.some((name) => node.manifests.includes(name))
+/** Has anything that a spare does not. */
+export const actsAsMaster = (node: HostNode): boolean =>
+  node.member !== undefined || node.isMarked || masterManifests.some((name) => node.manifests.includes(name))
+
+/** Has anything that only masters and spares have. */
+export const hasTraces = (node: HostNode): boolean => actsAsMaster(node) || node.wasPromoted === true
 
 /** Whether Holdfast has begun to change the cluster. One that was only adopted is as its administrator made it. */
 export const isManaged = (nodes: readonly HostNode[]): boolean =>

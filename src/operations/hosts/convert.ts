@@ -11,8 +11,8 @@ import {
 import { nodesIn } from '../../core/plan/convert.ts'
 import { simulateQuorum } from '../../core/plan/quorum-line.ts'
 import { planUndo, undoProblems } from '../../core/plan/undo-conversion.ts'
-import { withHostMasters } from '../../spec/change.ts'
-import { mastersAmong } from '../../spec/master-groups.ts'
+import { withHostRoles } from '../../spec/change.ts'
+import { hasSpares, mastersAmong } from '../../spec/master-groups.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { readDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -25,9 +25,9 @@ import { writeDeclared } from '../cluster/replace.ts'
 import { validateCluster } from '../cluster/validate.ts'
 import { withOperationLock } from '../lock.ts'
 import { type Operation, openCluster } from '../operation.ts'
-import { kubeadmOnHosts } from './hosts.ts'
+import { kubeadmOnHosts, takeOverRoles } from './hosts.ts'
 
-/** Changes the masters or the load balancer of a cluster on hosts, after recording how to undo that. */
+/** Changes the masters, spares or load balancer of a cluster on hosts, after recording how to undo that. */
 export async function convertCluster(
   operation: Operation,
   cluster: string,
@@ -37,10 +37,11 @@ export async function convertCluster(
   const { store } = operation
   const write = (record: Conversion): Promise<unknown> =>
     store.put(keys.conversion(cluster), conversionFormat.write(record))
-  const applied = await changeCluster(operation, cluster, change, {
+  const asPresent = await takeOverRoles(operation, cluster)
+  const applied = await changeCluster(operation, cluster, (declaration) => change(asPresent(declaration)), {
     ...options,
     async beforeChange({ declared, steps }) {
-      const { hosts = [], balancer } = declared.declaration.cluster.spec
+      const { hosts = [], balancer } = asPresent(declared.declaration).cluster.spec
       // An unfinished conversion keeps its record, even if it continues with other masters.
       if (steps.length === 0 || (await readConversion(store, cluster))?.isFinished === false) return
       const observed = await (await kubeadmOnHosts(operation))
@@ -48,7 +49,16 @@ export async function convertCluster(
         .observe()
         .catch(() => undefined)
       const masters = mastersAmong(hosts).map(({ name }) => name)
-      await write({ masters, balancer, isFinished: false, original: observed && originalOf(observed) })
+      const spares = hasSpares(hosts)
+        ? hosts.flatMap(({ name, role }) => (role === 'spare' ? name : []))
+        : undefined
+      await write({
+        masters,
+        spares,
+        balancer,
+        isFinished: false,
+        original: observed && originalOf(observed),
+      })
     },
   })
   const record = options.carryOut ? await readConversion(store, cluster) : undefined
@@ -74,6 +84,7 @@ export async function undoConversion(
       exitCode: 2,
     })
   }
+  await takeOverRoles(operation, cluster)
   const change = (present: Declaration): Declaration => asBefore(present, record)
   const shown = record.original
     ? await undoFirst(operation, cluster, change, options)
@@ -86,8 +97,8 @@ export async function undoConversion(
   return shown
 }
 
-function asBefore(declaration: Declaration, { masters, balancer }: Conversion): Declaration {
-  const { cluster, groups } = withHostMasters(declaration, masters)
+function asBefore(declaration: Declaration, { masters, spares = [], balancer }: Conversion): Declaration {
+  const { cluster, groups } = withHostRoles(declaration, { masters, spares })
   const { balancer: _, ...spec } = cluster.spec
   return { cluster: { ...cluster, spec: { ...spec, ...(balancer && { balancer }) } }, groups }
 }

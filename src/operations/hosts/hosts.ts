@@ -1,12 +1,13 @@
 import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
-import { examineHosts } from '../../control-plane/kubeadm/checks/check-hosts.ts'
+import { examineHosts, observeHosts } from '../../control-plane/kubeadm/checks/check-hosts.ts'
 import { type Access, openAccess } from '../../control-plane/kubeadm/connect/access.ts'
 import type { KubeadmProvider } from '../../control-plane/kubeadm/provider.ts'
+import { withPresentRoles } from '../../core/healing/roles.ts'
 import { hasTraces } from '../../core/plan/host-node.ts'
 import type { ChangeHosts, DrainSettings, StepDescription } from '../../core/steps.ts'
-import { withHostMasters, withoutHost } from '../../spec/change.ts'
-import { mastersAmong } from '../../spec/master-groups.ts'
-import type { BalancerSpec, ClusterSpec, HostSpec } from '../../spec/types.ts'
+import { withHostRoles, withHosts, withoutHost } from '../../spec/change.ts'
+import { hasSpares, mastersAmong } from '../../spec/master-groups.ts'
+import type { ClusterSpec, Declaration, HostSpec } from '../../spec/types.ts'
 import { declaredClusters, readDeclared } from '../../state/declared.ts'
 import { carryOutSteps } from '../carry-out.ts'
 import { actOn } from '../cluster/act.ts'
@@ -36,7 +37,7 @@ export interface RemoveOptions {
   cluster: string | undefined
   /** If true, the host must not answer. If false, it must. A host that answers is cleaned up. */
   isGone: boolean | undefined
-  /** The worker that becomes a master in its place. Default: the first one that answers. */
+  /** The worker that becomes a master in its place. Default: the first spare or worker that answers. */
   successor?: string | undefined
   /** Otherwise the removal is only planned. */
   carryOut: boolean
@@ -52,7 +53,8 @@ export async function removeHost(
   name: string,
   { cluster: given, isGone, successor, carryOut, drain }: RemoveOptions,
 ): Promise<Pick<Plan, 'cluster' | 'steps' | 'quorum' | 'problems'>> {
-  const { cluster, hosts, balancer } = await clusterWith(operation, name, given)
+  const { cluster, declaration: stored } = await clusterWith(operation, name, given)
+  const { hosts = [], balancer } = (await takeOverRoles(operation, cluster))(stored).cluster.spec
   if (balancer?.host === name)
     throw new HoldfastError('host-needed', `${name} is the load balancer of ${cluster}`, {
       remedy: `Choose another first, for example with \`holdfast convert ${cluster} --balancer per-node --yes\`.`,
@@ -84,12 +86,19 @@ export async function removeHost(
   )
   const losses = await lossWarnings(await openCluster(operation, cluster), [{ id: name }])
   if (carryOut) for (const { message } of losses) operation.report({ type: 'warning', message })
-  const plan =
-    masters &&
-    (await changeCluster(operation, cluster, (declaration) => withHostMasters(declaration, masters), {
-      carryOut,
-      drain,
-    }))
+  const spares = hosts.flatMap((host) =>
+    host.role === 'spare' && host.name !== name && !masters?.includes(host.name) ? host.name : [],
+  )
+  const roles = { masters: masters ?? mastersAmong(hosts).map((host) => host.name), spares }
+  // The agents must forget a spare before it leaves.
+  const changesRoles =
+    masters !== undefined || hosts.some((host) => host.name === name && host.role === 'spare')
+  const plan = changesRoles
+    ? await changeCluster(operation, cluster, (declaration) => withHostRoles(declaration, roles), {
+        carryOut,
+        drain,
+      })
+    : undefined
   const step: StepDescription & ChangeHosts = {
     action: 'remove-host',
     nodes: [name],
@@ -112,12 +121,12 @@ async function clusterWith(
   { store }: Operation,
   name: string,
   given: string | undefined,
-): Promise<{ cluster: string; hosts: readonly HostSpec[]; balancer: BalancerSpec | undefined }> {
+): Promise<{ cluster: string; declaration: Declaration }> {
   const known: string[] = []
   for (const cluster of given === undefined ? await declaredClusters(store) : [given]) {
     const { declaration } = await readDeclared(store, cluster)
-    const { hosts = [], balancer } = declaration.cluster.spec
-    if (hosts.some((host) => host.name === name)) return { cluster, hosts, balancer }
+    const { hosts = [] } = declaration.cluster.spec
+    if (hosts.some((host) => host.name === name)) return { cluster, declaration }
     known.push(...hosts.map((host) => host.name))
   }
   throw machineNotFound(name, known)
@@ -163,7 +172,9 @@ async function mastersWithout(
     })
   if (successor !== undefined) return [...staying, successor]
   if (staying.length % 2 === 1) return staying
-  for (const { name: worker, role } of hosts)
+  for (const { name: worker, role } of hosts.toSorted(
+    (one, other) => Number(other.role === 'spare') - Number(one.role === 'spare'),
+  ))
     if (role !== 'master' && (await whyUnreachable(access, hosts, worker)) === undefined)
       return [...staying, worker]
   throw new HoldfastError('host-needed', `${name} is a master, and no worker can take its place`, {
@@ -173,6 +184,24 @@ async function mastersWithout(
         : 'Add another host first.',
     exitCode: 2,
   })
+}
+
+/**
+ * For commands that choose roles. They begin with the roles that swaps have left, and their plans then follow the declaration.
+ * @returns what gives a declaration those roles
+ */
+export async function takeOverRoles(
+  operation: Operation,
+  name: string,
+): Promise<(declaration: Declaration) => Declaration> {
+  const { cluster } = (await readDeclared(operation.store, name)).declaration
+  if (!cluster.spec.hosts) return (declaration) => declaration
+  const kubeadm = await kubeadmOnHosts(operation)
+  kubeadm.followDeclaredRoles()
+  if (!hasSpares(cluster.spec.hosts)) return (declaration) => declaration
+  const { nodes = [] } = (await observeHosts(kubeadm.access(cluster), cluster.spec.hosts)).observed ?? {}
+  return (declaration) =>
+    withHosts(declaration, withPresentRoles(declaration.cluster.spec.hosts ?? [], nodes))
 }
 
 /** For the commands that only existing hosts have. */

@@ -8,6 +8,7 @@ import { certificateIn, type MasterCertificate, masterCertificates } from '../ob
 import { nodeConfiguration } from '../observe/cluster-configuration.ts'
 import { inKubernetes, kubeadmFile, originalFolder } from '../paths.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
+import { readSpareManifests } from './spare.ts'
 import { ownManifests, restartApiserver, signal } from './static-pods.ts'
 
 const pki = inKubernetes('pki')
@@ -67,7 +68,7 @@ export const lifetimeMs = ({ certificate, expiresMs }: MasterCertificate): numbe
 
 /** Gives each certificate its lifetime again, and at least a year. It needs no API, so it also works once they have expired. */
 export async function renewCertificates(): Promise<void> {
-  const pods = ownManifests()
+  const pods = { ...readSpareManifests(), ...ownManifests() }
   const version = versionIn(pods)
   if (!version) throw new Error('this host has no manifest of an apiserver')
   const certificates = ownCertificates()

@@ -1,5 +1,5 @@
 import { rm } from 'node:fs/promises'
-import { command } from '../../../agent/command.ts'
+import { command, ctr } from '../../../agent/command.ts'
 import { readIfThere, writeDurably } from '../../../agent/files.ts'
 import {
   type ClusterConfiguration,
@@ -49,6 +49,16 @@ export async function pullImages({
 }: KubeadmInput & { images?: readonly string[] }): Promise<void> {
   const listed = images ?? (await kubeadm(['config', 'images', 'list'], input)).split('\n')
   const wanted = listed.filter((image) => image !== '' && !image.includes('/pause:'))
+  const missing = await provideImages(wanted)
+  if (missing?.length === 0) return
+  await kubeadm(['config', 'images', 'pull'], input).catch((error: unknown) => {
+    // A host that cannot list its images may have them all.
+    if (missing !== undefined) throw error
+  })
+}
+
+/** Pulls these images if the host has crictl. @returns those that it lacks, or undefined if it cannot list its images */
+export async function provideImages(wanted: readonly string[]): Promise<string[] | undefined> {
   const socket = await criSocket()
   const crictl = (...args: string[]): Promise<string> =>
     command('crictl', [...(socket ? [`--runtime-endpoint=${socket}`] : []), ...args], {
@@ -56,21 +66,15 @@ export async function pullImages({
     })
   if (await crictl('version').catch(() => undefined)) {
     for (const image of wanted) await crictl('inspecti', '--quiet', image).catch(() => crictl('pull', image))
-    return
+    return []
   }
-  const present = await command('ctr', ['--namespace=k8s.io', 'images', 'list', '--quiet']).catch(
-    () => undefined,
-  )
+  const present = await ctr('images', 'list', '--quiet').catch(() => undefined)
   // containerd lists `busybox` as docker.io/library/busybox:latest.
   const isPresent = (image: string): boolean =>
     (present ?? '')
       .split('\n')
       .some((one) => [image, `${image}:latest`].some((name) => `/${one}`.endsWith(`/${name}`)))
-  if (wanted.every(isPresent)) return
-  await kubeadm(['config', 'images', 'pull'], input).catch((error: unknown) => {
-    // A host that cannot list its images may have them all.
-    if (present !== undefined) throw error
-  })
+  return present === undefined ? undefined : wanted.filter((image) => !isPresent(image))
 }
 
 /** kubeadm's manifests of an add-on, as YAML. Changes nothing. */

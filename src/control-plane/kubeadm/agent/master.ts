@@ -51,7 +51,7 @@ export async function setAside(dataFolder: string): Promise<string | undefined> 
 }
 
 /** `kubeadm upgrade` copies the whole data folder. So old data is moved out, unless the folder is a separate disk. */
-async function keepData(dataFolder: string): Promise<void> {
+export async function keepData(dataFolder: string): Promise<void> {
   const folder = await setAside(dataFolder)
   makeFolder(paths.stateFolder)
   if (folder) await rename(folder, `${paths.stateFolder}/etcd-${timeInName()}`).catch(() => {})
@@ -62,10 +62,15 @@ async function keepData(dataFolder: string): Promise<void> {
  * still runs, and an apiserver serves its old data.
  */
 export async function startMember({ manifest }: { manifest: string }): Promise<void> {
-  for (const component of masterManifests.toReversed()) await endPod(component)
-  await forgetManifests()
+  await endControlPlane()
+  await rm(paths.spareManifests, { recursive: true, force: true })
   await keepData(dataFolderIn({ etcd: manifest }))
   await writeManifest('etcd', manifest)
+}
+
+export async function endControlPlane(): Promise<void> {
+  for (const component of masterManifests.toReversed()) await endPod(component)
+  await forgetManifests()
 }
 
 async function forgetManifests(): Promise<void> {
@@ -109,6 +114,8 @@ export async function forgetMaster({ keepsData }: { keepsData: boolean }): Promi
     await rm(path, { force: true }).catch(() => rmdir(path).catch(() => {}))
   for (const path of [
     componentFolder,
+    paths.spareManifests,
+    paths.memberFile,
     paths.editsFile,
     paths.originalFolder,
     paths.copiedList,

@@ -16,37 +16,47 @@ import { keepOwnNode } from '../../../agent/node/own-node.ts'
 import { routeServices } from '../../../agent/node/pod-network.ts'
 import { keepRegistered } from '../../../agent/node/registration.ts'
 import { collectGarbage, feedWatchdog, print, reportWaiting, waiting } from '../../../agent/program.ts'
+import { healingNotes } from '../../../agent/repair/notes.ts'
 import { superviseWorkloads, type Workloads } from '../../../agent/workloads/supervise.ts'
 import { messageOf } from '../../../base/errors.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
 import { freeSpace, type LastAttempt } from '../../../kube/etcd/space.ts'
 import { cniConfigFile } from '../../../kube/network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
+import { healingOf } from '../../../spec/healing.ts'
+import { mastersAmong } from '../../../spec/master-groups.ts'
 import { isPlugin } from '../../../spec/networking.ts'
+import type { Role } from '../../../spec/types.ts'
 import { type ClusterSpec, hostsZone } from '../../../spec/types.ts'
 import { ignoreNewer } from '../../../state/backups/backup.ts'
 import { backupsInFolder } from '../../../state/backups/folder.ts'
+import { repairDuty } from '../../../state/store/heartbeats.ts'
 import { apiPortIn, quotaIn } from '../manifests/static-pod.ts'
-import { backupsFolder, inKubernetes, statusFile } from '../paths.ts'
+import { backupsFolder, inKubernetes, manifestPlaces, spareManifests, statusFile } from '../paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
 import { closeEveryMs, sessionKeeper } from './balancer.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { keepEndpointName } from './endpoint.ts'
 import { ownMember, ownUrl } from './etcd.ts'
 import { ownSettings } from './files.ts'
+import { healer } from './healing.ts'
 import { installedKeeper } from './installed.ts'
+import { kubeletKeeper } from './kubelet-restarts.ts'
 import { livenessKeeper, probeEveryMs } from './liveness.ts'
 import { hostNode } from './own-node.ts'
 import { isActive, ownManifests } from './static-pods.ts'
 
 const minuteMs = 60_000
+/** The time in which the agent stores and sends its events. */
+const lastEventsMs = 2_000
 const dayMs = 24 * 60 * minuteMs
 
-/** The agent that stays on a host. kubeadm owns the manifests, so it never changes them. */
+/** The agent that stays on a host. kubeadm owns the manifests, so it only moves them when the host changes its role. */
 export async function runResident(): Promise<void> {
   feedWatchdog()
   collectGarbage()
-  const settings = await ownSettings()
+  const stored = await ownSettings()
+  const settings = { ...stored, role: presentRole(stored) }
   const cluster = withWorkingAddons(clusterIn(settings))
   const identity = identityOf(settings, cluster)
   const context = {
@@ -69,9 +79,11 @@ export async function runResident(): Promise<void> {
   void repeat('name of the endpoint', 5_000, keepEndpointName)
   void repeat('load balancer', closeEveryMs, sessionKeeper())
   void repeat('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
-  if (settings.role === 'master') {
+  if (stored.role === 'master' || stored.pool)
     await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), settings.node)])
-    void repeat('certificates', minuteMs, certificateKeeper(), sleepUnlessExpired)
+  if (stored.role === 'master') void repeat('certificates', minuteMs, certificateKeeper(), sleepUnlessExpired)
+  startHealing(stored, cluster)
+  if (settings.role === 'master') {
     void leaveSlowDisk(ownUrl)
     void serveMetrics({
       etcdUrls: () => ({ main: ownUrl() }),
@@ -89,6 +101,32 @@ export async function runResident(): Promise<void> {
     if (settings.hasAddons) void repeat('add-ons', 5_000, () => coordinate(context.workloads, cluster))
   }
   await command('systemd-notify', ['--ready'], { env: { NOTIFY_SOCKET: process.env['NOTIFY_SOCKET'] ?? '' } })
+}
+
+/** A spare has the settings of a master, and the duties of a worker. */
+const presentRole = ({ role, pool }: AgentSettings): Role =>
+  pool && (existsSync(spareManifests) || !manifestPlaces('kube-apiserver').some(existsSync)) ? 'node' : role
+
+function startHealing(settings: AgentSettings, { spec }: ClusterSpec): void {
+  const { node: self, pool = [] } = settings
+  const healing = healingOf(spec)
+  if (!healing?.isEnabled) return
+  void repeat('kubelet', 5_000, kubeletKeeper(healing.afterMs))
+  if (!pool.some(({ name }) => name === self)) return
+  const own = healer({ ...healing, self, pool, masters: mastersAmong(spec.hosts ?? []).length })
+  const [show, role] = [healingNotes(reportWaiting), presentRole(settings)]
+  void repeat(
+    repairDuty,
+    0,
+    () => own.tick().finally(() => show(own.notes())),
+    () => sleep(own.pauseMs()),
+  )
+  // systemd starts the agent again, with the duties of its new role.
+  void repeat('role', 2_000, async () => {
+    if (own.isBusy() || presentRole(settings) === role) return
+    await sleep(lastEventsMs)
+    if (!own.isBusy()) process.exit(0)
+  })
 }
 
 const identityOf = (

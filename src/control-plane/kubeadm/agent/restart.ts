@@ -4,7 +4,7 @@ import { isHealthy } from '../../../agent/node/own-health.ts'
 import { kubeletHealthUrl, whyCrashing } from '../../../agent/settings/first-start.ts'
 import { podLogTail, runsOf, unitLogTail, whyNotStarted } from '../../../agent/settings/log-tail.ts'
 import { messageOf } from '../../../base/errors.ts'
-import { until } from '../../../base/until.ts'
+import { until, untilClear } from '../../../base/until.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
@@ -83,6 +83,12 @@ async function problemOf(
   return component === 'kube-apiserver'
     ? apiserverError().catch(messageOf)
     : problemAt(probeUrlIn(manifest, component))
+}
+
+/** @throws Error with the last reason */
+export async function untilApiserverWorks(): Promise<void> {
+  const reason = await untilClear(() => problemOf('kube-apiserver'), { ...waitOptions, everyMs: 250 })
+  if (reason) throw new Error(`kube-apiserver does not work: ${reason}`)
 }
 
 export async function workingComponents(): Promise<Component[]> {

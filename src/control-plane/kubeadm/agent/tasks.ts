@@ -22,6 +22,7 @@ import {
   stopControlPlane,
 } from './recovery.ts'
 import { applySettings, forgetSettings, takeBackSettings } from './settings.ts'
+import { joinEtcd, keepSpareManifests, standBy, startControlPlane } from './spare.ts'
 
 /** The task of a killed command runs to completion, and the next command's task waits for it. */
 const alone =
@@ -43,6 +44,10 @@ export const tasks = {
   'prepare-master': alone(prepareMaster),
   'start-member': alone(startMember),
   'start-pods': alone(startPods),
+  'keep-spare-manifests': alone(keepSpareManifests),
+  'stand-by': alone(standBy),
+  'join-etcd': alone(joinEtcd),
+  'start-control-plane': alone(startControlPlane),
   'guard-etcd': alone(guardEtcd),
   'forbid-founding': alone(forbidFounding),
   'restore-etcd-manifest': alone(restoreEtcdManifest),

@@ -9,7 +9,7 @@ import { kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
 import { balancerProblems as declarationProblems, sharedAddress } from '../../../spec/balancer.ts'
 import { sharesNetwork } from '../../../spec/cidr.ts'
-import { mastersAmong } from '../../../spec/master-groups.ts'
+import { mastersAmong, poolAmong } from '../../../spec/master-groups.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Access } from '../connect/access.ts'
 import { proxyOn } from '../connect/clients.ts'
@@ -121,12 +121,13 @@ export async function balancerProblems(
   })
   if (balancer.kind === 'vip') {
     if (observed?.nodes.some(({ gateway }) => gateway?.address === address)) return []
-    const found = mastersAmong(hosts).map((host) =>
+    const pool = poolAmong(hosts)
+    const found = pool.map((host) =>
       // One that cannot be reached is reported elsewhere.
       vipError(access.hostOf(host.name, host.address), address).catch(() => undefined),
     )
     const reasons = (await Promise.all(found)).flatMap((reason, index) =>
-      reason ? [`${address} ${reason} ${wanted[index]}`] : [],
+      reason ? [`${address} ${reason} ${pool[index]?.name}`] : [],
     )
     return reasons
       .slice(0, 1)

@@ -1,7 +1,7 @@
 import { basename } from 'node:path'
 import { messageOf, type Problem } from '../../../base/errors.ts'
 import { error, warning } from '../../../base/problems.ts'
-import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
+import { type ConvertStep, nodesIn, sparesToExamine } from '../../../core/plan/convert.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
 import { cniConfigFile } from '../../../kube/network/cni.ts'
@@ -151,7 +151,10 @@ export async function examineNewcomers(
   observation: HostsObservation,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {
-  const names = nodesIn(steps, 'found-cluster', 'join-hosts', 'add-members', 'start-masters')
+  const names = [
+    ...nodesIn(steps, 'found-cluster', 'join-hosts', 'add-members', 'start-masters'),
+    ...sparesToExamine(steps),
+  ]
   // With a shared address, the load balancer is checked instead.
   const routed = cluster.spec.balancer?.address ? [] : nodesIn(steps, 'name-endpoint')
   const selinux = selinuxProblems(cluster, observation.facts, [...names, ...nodesIn(steps, 'name-endpoint')])

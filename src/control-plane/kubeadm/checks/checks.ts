@@ -10,10 +10,11 @@ import { clusterErrors, memberError } from '../../../kube/etcd/view.ts'
 import { bridgeFilterModule } from '../../../kube/network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
+import { healingOf } from '../../../spec/healing.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { BalancerSpec, ClusterSpec, Declaration } from '../../../spec/types.ts'
 import { hostsZone } from '../../../spec/types.ts'
-import { stoppedPart } from '../../../state/store/heartbeats.ts'
+import { repairPart, repairsIn, stoppedPart } from '../../../state/store/heartbeats.ts'
 import { addonChecks } from '../../checks/addons.ts'
 import type { ApiCheck, CheckResult } from '../../checks/check.ts'
 import { outcome } from '../../checks/check.ts'
@@ -23,7 +24,7 @@ import { apiChecks } from '../../checks/list.ts'
 import { runCheck } from '../../checks/run.ts'
 import type { Access } from '../connect/access.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
-import { withWorkingAddons } from '../settings.ts'
+import { clusterIn, withWorkingAddons } from '../settings.ts'
 import { sharedAddressErrors } from './check-balancer.ts'
 
 /**
@@ -89,6 +90,7 @@ export async function checkHosts(
     isThorough ? backups(observed, declaration.cluster) : asWarning(backups(observed, declaration.cluster)),
     result('certificates', 'Certificates are valid for 30 more days', expiring(nodes), 'none expires soon'),
     ...agents(observed),
+    ...healing(observed, declaration.cluster),
     ...(isThorough ? await commonChecks(access, declaration, observed) : []),
   ]
 }
@@ -165,9 +167,42 @@ function agents({ nodes, facts }: ObservedCluster): CheckResult[] {
   const problems = [...facts].flatMap(([name, { settings, waiting }]) => {
     if (!waiting)
       return `${name} ${settings ? 'has stopped its agent' : 'has no agent'}. Run \`holdfast update cluster\``
-    return Object.entries(waiting).map(([part, why]) => `${name}: ${part}: ${why}`)
+    return Object.entries(waiting).flatMap(([part, why]) =>
+      part.startsWith(repairPart('')) ? [] : `${name}: ${part}: ${why}`,
+    )
   })
   return [asWarning(result('agents', 'Agents work', problems, `${facts.size} agents`))]
+}
+
+/** What the leader's agent will do about broken hosts, or why it will do nothing. */
+function healing({ nodes, facts }: ObservedCluster, { spec }: ClusterSpec): CheckResult[] {
+  if (!healingOf(spec)?.isEnabled || !isManaged(nodes)) return []
+  const spares = nodes.filter(({ isInPool, member }) => isInPool && !member)
+  const notes = repairsIn(
+    [...facts].map(([machine, { waiting }]) => ({
+      machine,
+      at: '',
+      waiting: (waiting as Record<string, string>) ?? {},
+    })),
+  )
+  const problems = [
+    ...[...notes].map(([name, note]) => `${name}: ${note}`),
+    ...spares.flatMap(({ name, unreachable, hasSpareManifests }) => {
+      if (notes.has(name) || (hasSpareManifests && !unreachable)) return []
+      return `${name}: this spare ${unreachable ? 'does not answer' : 'is not prepared. Run `holdfast update cluster`'}`
+    }),
+    ...nodes.flatMap(({ name, member }) => {
+      const settings = member && facts.get(name)?.settings
+      return settings && !healingOf(clusterIn(settings).spec)?.isEnabled
+        ? `${name} does not heal yet. Run \`holdfast update cluster\``
+        : []
+    }),
+  ]
+  const summary =
+    spares.length > 0
+      ? `spare: ${spares.map(({ name }) => name).join(', ')}`
+      : 'no spare, so a dead master waits for you'
+  return [asWarning(result('healing', 'Hosts heal themselves', problems, summary))]
 }
 
 /** The checks that every control plane runs. */

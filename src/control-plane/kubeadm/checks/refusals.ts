@@ -1,7 +1,13 @@
 import { isIPv6 } from 'node:net'
 import { messageOf, type Problem } from '../../../base/errors.ts'
 import { error, warning } from '../../../base/problems.ts'
-import { type ConvertStep, conversionProblems, nodesIn, restartsEtcd } from '../../../core/plan/convert.ts'
+import {
+  type ConvertStep,
+  conversionProblems,
+  nodesIn,
+  restartsEtcd,
+  sparesToExamine,
+} from '../../../core/plan/convert.ts'
 import {
   type HostNode,
   hasControlPlane,
@@ -58,9 +64,10 @@ export interface Scope {
 /** Pure. */
 export function scopeOf({ nodes }: Pick<ObservedCluster, 'nodes'>, steps: readonly ConvertStep[]): Scope {
   return {
-    joining: nodesIn(steps, 'prepare-masters', 'add-members', 'start-masters').filter(
-      (name) => !nodes.some((node) => node.name === name && hasControlPlane(node)),
-    ),
+    joining: [
+      ...nodesIn(steps, 'prepare-masters', 'add-members', 'start-masters'),
+      ...sparesToExamine(steps),
+    ].filter((name) => !nodes.some((node) => node.name === name && hasControlPlane(node))),
     certified: nodesIn(steps, 'certify-masters'),
     upgraded: nodesIn(steps, 'upgrade-node'),
     routed: nodesIn(steps, 'name-endpoint'),

@@ -1,7 +1,7 @@
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import type { SshOptions } from '../../../clouds/ssh.ts'
 import { connectTo } from '../../../clouds/ssh.ts'
-import { mastersAmong } from '../../../spec/master-groups.ts'
+import { hasSpares, poolAmong } from '../../../spec/master-groups.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { type ObservedCluster, observeCluster } from '../observe/observe.ts'
 import { type Clients, openClients } from './clients.ts'
@@ -12,7 +12,7 @@ export type SshSettings = Pick<HostSpec, 'user' | 'port' | 'identityFile' | 'jum
 export interface Access extends Clients {
   /** The host with this node's name. An unknown one gets the settings of the first host. */
   hostOf(name: string, address: string): SshHost
-  /** The declared masters. */
+  /** The declared masters and spares. Any of them may be a master now. */
   masters: readonly SshHost[]
   observe(): Promise<ObservedCluster>
 }
@@ -32,7 +32,8 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
       hosts.find((host) => host.name === name) ?? { ...hosts[0], name, address, role: 'node' },
       options,
     )
-  const masters = mastersAmong(hosts).map(({ name, address }) => hostOf(name, address))
+  const masters = poolAmong(hosts).map(({ name, address }) => hostOf(name, address))
+  const pool = hasSpares(hosts) ? masters.map(({ name }) => name) : []
   const clients = openClients({
     cluster,
     masters,
@@ -42,6 +43,6 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
     ...clients,
     hostOf,
     masters,
-    observe: () => observeCluster({ ...clients, hostOf, cluster, failsFast }),
+    observe: () => observeCluster({ ...clients, hostOf, cluster, pool, failsFast }),
   }
 }

@@ -4,8 +4,7 @@ import { hostname, userInfo } from 'node:os'
 import { HoldfastError } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { timestamp } from '../../../base/time-limit.ts'
-
-const operatorLockFile = '/run/holdfast-change'
+import { operatorLockFile } from '../paths.ts'
 
 /**
  * Locks a file on a master for as long as this operator keeps writing to it. The kernel releases the lock when the

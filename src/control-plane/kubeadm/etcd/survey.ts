@@ -46,7 +46,8 @@ export async function surveyHosts(
     voters.length > 0
       ? voters.map(({ name }) => masters.find(({ seat }) => seat === name)?.id ?? name)
       : context.wanted
-  const silent = names
+  // Without a member list, any spare may have become a master.
+  const silent = (voters.length > 0 ? names : context.masters.map(({ name }) => name))
     .filter((name) => !gone.includes(name) && !present.some((host) => host.name === name))
     .sort()
   const left = {
@@ -62,7 +63,7 @@ export async function surveyHosts(
   if (decision.do === 'rebuild' && silent.length > 0)
     report({ type: 'warning', message: `${silent.join(', ')} cannot be reached, and may have newer data` })
   const others = (context.cluster.spec.hosts ?? [])
-    .filter(({ role }) => role !== 'master')
+    .filter(({ name }) => !survivors.some(({ host }) => host.name === name))
     .map(({ name, address }) => context.hostOf(name, address))
   return {
     cluster: context.cluster.metadata.name,

@@ -124,6 +124,9 @@ export const isManifestCopy = (file: string): boolean =>
 export const imageIn = (manifests: Manifests, component: Component): string =>
   mainContainer(parsePod(manifests[component] ?? ''), component).image ?? ''
 
+export const imagesIn = (manifests: Manifests): string[] =>
+  Object.values(manifests).flatMap((text) => containersOf(parsePod(text)).flatMap(({ image }) => image ?? []))
+
 /** `1.37.3`, from the apiserver's image. */
 export const versionIn = (manifests: Manifests): string | undefined =>
   /:v(\d+\.\d+\.\d+)/.exec(imageIn(manifests, 'kube-apiserver'))?.[1]

@@ -96,13 +96,14 @@ export function declarationOf(
   const { configuration, nodes } = observed
   const { podSubnet, serviceSubnet, dnsDomain } = configuration.networking ?? {}
   const [podCidr, serviceCidr] = [ipv4Range(podSubnet), ipv4Range(serviceSubnet)]
+  const settings = settingsIn(observed)
   const hosts = logins.map((login): HostSpec => {
     const node = nodes.find(({ name }) => name === login.name)
     // Nothing is known about the manifests of a silent master.
     const isOne = node && (isMaster(node) || (node.member === 'voter' && node.unreachable))
-    return { ...login, role: isOne ? 'master' : 'node' }
+    const isSpare = settings?.pool?.some(({ name }) => name === login.name)
+    return { ...login, role: isOne ? 'master' : isSpare ? 'spare' : 'node' }
   })
-  const settings = settingsIn(observed)
   const { balancer: _, ...declared } = settings ? clusterIn(settings).spec : { balancer: undefined }
   return clusterWithDefaults({
     apiVersion: API_VERSION,

@@ -21,6 +21,8 @@ export interface HostFacts {
   manifests: string[]
   /** Those of its control plane, wherever they are. */
   pods: Manifests
+  /** Those that it would run as a master, if it is a spare. */
+  sparePods?: Manifests | undefined
   /** Components that an operator stopped. */
   stopped: string[]
   /** Versions of its control plane. */
@@ -80,8 +82,11 @@ export interface HostFacts {
 /** The files in /etc/kubernetes that name the endpoint. */
 export const kubeconfigs = ['admin.conf', 'super-admin.conf', 'kubelet.conf'] as const
 
+const spareManifest = (name: string): string => `${paths.spareManifests}/${name}.yaml`
+
 const wholeFiles = [
   ...masterManifests.flatMap(paths.manifestPlaces),
+  ...masterManifests.map(spareManifest),
   ...[paths.copiedList, paths.guardFile, paths.settingsFile, paths.installedFile, paths.statusFile],
   ...[paths.balancerConfig, paths.gatewayConfig, paths.fingerprintFile, '/etc/hosts'],
 ]
@@ -146,6 +151,9 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
       (file) => /^(?:manifests|holdfast-stopped)\/([^/]+)\.ya?ml$/.exec(file)?.[1] ?? [],
     ),
     pods,
+    sparePods: masterManifests.every((name) => printed.has(spareManifest(name)))
+      ? Object.fromEntries(masterManifests.map((name) => [name, printed.get(spareManifest(name))]))
+      : undefined,
     stopped: lines('stopped'),
     versions: masterManifests.flatMap((name) =>
       name === 'etcd' ? [] : (/:v(\d+\.\d+\.\d+)$/.exec(imageIn(pods, name))?.[1] ?? []),

@@ -1,6 +1,7 @@
 import { isIPv4 } from 'node:net'
 import { retry } from '../../../base/until.ts'
 import type { HostNode } from '../../../core/plan/host-node.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
 import { isKubeReason, type KubeApi } from '../../../kube/api/api.ts'
 import type { Node } from '../../../kube/api/objects.ts'
 
@@ -65,3 +66,18 @@ export const markNode = (
     { timeoutMs: 30_000, everyMs: 200 },
     (error) => isKubeReason(error, 'NotFound', 'Forbidden'),
   )
+
+/** Sets or removes a master's label. The taint stays, because a spare has the cluster's keys too. */
+export const relabelNode = (api: KubeApi, name: string, isMaster: boolean): Promise<unknown> =>
+  api.patch(nodePath(name), { metadata: { labels: { [masterLabel]: isMaster ? '' : null } } })
+
+/**
+ * Takes the label and the mirror pods from a former master, whose kubelet may be dead. `kubeadm upgrade` refuses a
+ * master that is not ready, and finds etcd's members through those pods.
+ */
+export async function demoteNode(api: KubeApi, name: string): Promise<void> {
+  if (!(masterLabel in ((await api.tryGet<Node>(nodePath(name)))?.metadata?.labels ?? {}))) return
+  for (const component of masterManifests)
+    await api.delete(`/api/v1/namespaces/kube-system/pods/${component}-${name}`, { gracePeriodSeconds: 0 })
+  await relabelNode(api, name, false)
+}

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { isTooNew } from '../../../base/format.ts'
+import { ownApiserver } from '../../../core/plan/api-route.ts'
 import type { HostNode, HostsCluster } from '../../../core/plan/host-node.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import type { ConfigMap, Node } from '../../../kube/api/objects.ts'
@@ -46,6 +47,8 @@ export interface ObserveOptions extends Pick<Clients, 'readApi' | 'etcd'> {
   hostOf(name: string, address: string): Host
   /** Names the endpoint if the cluster has none yet. */
   cluster: string
+  /** The declared masters and spares, if there are spares. */
+  pool: readonly string[]
   /** Does not wait for SSH to give up on a host that etcd or Kubernetes has given up on. */
   failsFast: boolean
 }
@@ -94,8 +97,20 @@ export async function observeCluster(options: ObserveOptions): Promise<ObservedC
   )
   return {
     ...observed,
-    nodes,
+    nodes: nodes.map((node) => (options.pool.includes(node.name) ? inPool(node, observed.facts) : node)),
     ...(recorded && { recorded: recordedFormat.parse(recorded, 'kubeadm-config') }),
+  }
+}
+
+/** Only the agents know the address of a spare that does not answer. */
+function inPool(node: HostNode, facts: ObservedCluster['facts']): HostNode {
+  const known = [...facts.values()]
+    .flatMap(({ settings }) => settings?.pool ?? [])
+    .find(({ name }) => name === node.name)
+  return {
+    ...node,
+    isInPool: true,
+    ...(node.unreachable && !node.member && known && { address: known.address }),
   }
 }
 
@@ -153,9 +168,12 @@ export function describeCluster(
     ...(isForMasters(configuration, endpoint) ? [] : ['kubeadm']),
     ...(configMaps['cluster-info']['kubeconfig']?.includes(url) === false ? ['cluster-info'] : []),
     ...(configMaps['kube-proxy']['kubeconfig.conf']?.includes(url) === false ? ['kube-proxy'] : []),
-    ...nodes.flatMap(({ name, address, manifests }) => {
+    ...nodes.flatMap(({ name, address, manifests, targets }) => {
       // kubeadm lets masters use their own address, which leads to their balancer.
-      const own = manifests.includes('kube-apiserver') ? `https://${address}:${port}` : url
+      const own =
+        manifests.includes('kube-apiserver') || targets.includes(ownApiserver)
+          ? `https://${address}:${port}`
+          : url
       return Object.values(facts.get(name)?.servers ?? {}).some((server) => ![url, own].includes(server))
         ? [name]
         : []
@@ -187,6 +205,7 @@ function describeNode({ object, answer }: AskedHost, etcd: EtcdView, endpoint: s
     isGuarded: own?.isGuarded ?? false,
     expiring: own?.expiring ?? [],
     ...(own?.files.includes('holdfast-kubeadm.yaml') && { wasPromoted: true }),
+    ...(own?.sparePods && { hasSpareManifests: true }),
     ...(own?.pods.etcd && canFoundCluster(own.pods.etcd) && { canFoundEtcd: true }),
     ...(own?.pods.etcd && forcesNewCluster(own.pods.etcd) && { forcesNewEtcd: true }),
     ...(own?.files.map(inKubernetes).includes(originalEtcdManifest) && { hasOriginalEtcd: true }),

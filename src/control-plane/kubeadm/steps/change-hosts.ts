@@ -5,7 +5,7 @@ import { uncordonHosts } from './drain.ts'
 import { nameEndpoints, useEndpoint } from './endpoint.ts'
 import { guardEtcd, restoreEtcd } from './guard-etcd.ts'
 import { configureKubeProxy } from './kube-proxy.ts'
-import { certifyMasters, prepareMasters, renewCertificates, startMasters } from './masters.ts'
+import { certifyMasters, prepareMasters, prepareSpares, renewCertificates, startMasters } from './masters.ts'
 import { addMembers, compareData } from './members.ts'
 import { removeHosts } from './remove-host.ts'
 import { retireMasters } from './retire-master.ts'
@@ -24,6 +24,7 @@ const steps: Record<
   'found-cluster': foundCluster,
   'join-hosts': joinHosts,
   'prepare-masters': prepareMasters,
+  'prepare-spares': prepareSpares,
   'certify-masters': certifyMasters,
   'name-endpoint': nameEndpoints,
   'use-endpoint': useEndpoint,

@@ -98,8 +98,8 @@ function needsNewConnections(observed: ObservedCluster, node: HostNode, route: A
 /** A leaving master that no longer receives the others' VRRP packets would claim the shared address too. */
 async function stopLeavingGateways(context: StepContext, { nodes }: ObservedCluster): Promise<void> {
   const leaving = nodes.filter(
-    ({ name, gateway, unreachable }) =>
-      gateway?.kind === 'vip' && !unreachable && !context.wanted.includes(name),
+    ({ name, gateway, unreachable, isInPool }) =>
+      gateway?.kind === 'vip' && !unreachable && !isInPool && !context.wanted.includes(name),
   )
   await Promise.all(leaving.map((node) => stopGateway(connected(context, node).host)))
 }

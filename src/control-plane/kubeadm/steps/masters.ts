@@ -5,8 +5,8 @@ import { asMaster, type HostNode, masterManifests, taintsNewMasters } from '../.
 import type { Node } from '../../../kube/api/objects.ts'
 import type { KubeadmInput } from '../agent/kubeadm.ts'
 import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
-import { manifestsFor, masterHost } from '../manifests/new-manifests.ts'
-import { containersOf, type Manifests, parsePod } from '../manifests/static-pod.ts'
+import { manifestsFor, masterHost, peerUrl } from '../manifests/new-manifests.ts'
+import { imagesIn, type Manifests } from '../manifests/static-pod.ts'
 import { withMasters } from '../observe/cluster-configuration.ts'
 import { markNode, nodePath, whyNotReady } from '../observe/nodes.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -41,9 +41,7 @@ export async function prepareMasters(context: StepContext, names: readonly strin
   const observed = await context.observe()
   const model = workingMaster(context, observed)
   const { pods } = masterHost(observed, model.node)
-  const images = Object.values(pods).flatMap((text) =>
-    containersOf(parsePod(text)).flatMap(({ image }) => image ?? []),
-  )
+  const images = imagesIn(pods)
   const joining = nodesNamed(context, observed, names).map(({ node, host }) => ({
     host,
     input: kubeadmInput(context, observed, node),
@@ -52,6 +50,19 @@ export async function prepareMasters(context: StepContext, names: readonly strin
   await Promise.all(joining.map(({ host, input }) => agents.run(host, 'pull-images', { ...input, images })))
   const keys = await agents.run(model.host, 'read-files', { paths: clusterKeys })
   await Promise.all(joining.map(({ host, input }) => agents.run(host, 'prepare-master', { ...input, keys })))
+}
+
+/** Gives spares everything that a master has, except a member of etcd. They have the cluster's keys, so they get the masters' taint. */
+export async function prepareSpares(context: StepContext, names: readonly string[]): Promise<void> {
+  await prepareMasters(context, names)
+  const observed = await context.observe()
+  for (const spare of nodesNamed(context, observed, names)) {
+    const { name } = spare.node
+    const isTainted = taintsNewMasters(observed.nodes, context.wanted)
+    await markNode(await context.api(), name, { isMaster: false, isTainted })
+    const manifests = await followModel(context, observed, spare, `${name}=${peerUrl(spare.node)}`)
+    await context.agents.run(spare.host, 'keep-spare-manifests', { manifests })
+  }
 }
 
 /**

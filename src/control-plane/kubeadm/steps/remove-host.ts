@@ -24,7 +24,7 @@ export async function removeHosts(context: StepContext, names: readonly string[]
     const node = observed.nodes.find((one) => one.name === name)
     for (const last of mastersToUntaint(observed.nodes, names)) {
       context.progress(`no worker remains, so ${last.name} runs pods from now on`)
-      await markNode(await context.api(), last.name, { isMaster: true, isTainted: false })
+      await markNode(await context.api(), last.name, { isMaster: last.isMarked, isTainted: false })
     }
     if (node && !node.unreachable) await drain(context, name)
     const isOurs = (own: HostFacts): boolean => !isForeign(name, own, observed)

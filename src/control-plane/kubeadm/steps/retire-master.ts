@@ -1,6 +1,6 @@
 import { apiRoute } from '../../../core/plan/api-route.ts'
 import { urlOf } from '../observe/endpoint-choice.ts'
-import { markNode } from '../observe/nodes.ts'
+import { markNode, relabelNode } from '../observe/nodes.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { stopBalancer } from './balancer.ts'
 import { restartKubeProxy, routeApi } from './endpoint.ts'
@@ -8,7 +8,7 @@ import { pointKubelet, restartKubelet } from './kubelet.ts'
 import { handOver, removeMember } from './members.ts'
 import { type ConnectedNode, nodesNamed, type StepContext, workingMaster } from './step-context.ts'
 
-/** Turns masters into workers while their pods keep running. Of a dead one, only the member is removed. */
+/** Turns masters into workers or spares while their pods keep running. Of a dead one, only the member is removed. */
 export async function retireMasters(context: StepContext, names: readonly string[]): Promise<void> {
   const observed = await context.observe()
   const { name } = observed.endpoint
@@ -16,6 +16,12 @@ export async function retireMasters(context: StepContext, names: readonly string
     const { node, host } = leaving
     if (node.unreachable) {
       await removeMember(context, observed, node)
+      continue
+    }
+    if (node.isInPool) {
+      await leaveEtcd(context, observed, leaving)
+      await relabelNode(await context.api(), node.name, false)
+      await context.agents.run(host, 'stand-by')
       continue
     }
     await context.agents.run(host, 'name-endpoint', {
@@ -35,17 +41,25 @@ export async function leaveControlPlane(
   { node, host }: ConnectedNode,
   { keepsData, forgetsSettings = false }: { keepsData: boolean; forgetsSettings?: boolean },
 ): Promise<void> {
+  await leaveEtcd(context, observed, { node, host })
+  // While its manifest of etcd exists, an interrupted command finds it again.
+  await markNode(await context.api(), node.name, { isMaster: false, isTainted: false })
+  if (forgetsSettings && observed.facts.get(node.name)?.fingerprint)
+    await context.agents.run(host, 'forget-settings')
+  await context.agents.run(host, 'forget-master', { keepsData })
+}
+
+async function leaveEtcd(
+  context: StepContext,
+  observed: ObservedCluster,
+  { node, host }: ConnectedNode,
+): Promise<void> {
   await handOver(context, observed, node)
   context.progress('its apiserver stops')
   await context.agents.run(host, 'end-apiserver')
   context.progress('its member leaves etcd')
   // A member that stops before it has left counts as lost.
   await removeMember(context, observed, node)
-  // While its manifest of etcd exists, an interrupted command finds it again.
-  await markNode(await context.api(), node.name, { isMaster: false, isTainted: false })
-  if (forgetsSettings && observed.facts.get(node.name)?.fingerprint)
-    await context.agents.run(host, 'forget-settings')
-  await context.agents.run(host, 'forget-master', { keepsData })
 }
 
 async function becomeWorker(

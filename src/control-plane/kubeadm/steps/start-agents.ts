@@ -11,13 +11,15 @@ import { isPlugin } from '../../../spec/networking.ts'
 import { desiredAgentSettings, settingsFor } from '../agent-settings.ts'
 import { hostsAtOnce } from '../connect/access.ts'
 import { readFiles } from '../connect/read-files.ts'
-import { imageIn, manifestsIn } from '../manifests/static-pod.ts'
+import { imageIn } from '../manifests/static-pod.ts'
 import {
   agentUnit,
   frozenNetwork,
   installedFile,
   manifestPlaces,
+  memberFile,
   settingsFile,
+  spareManifests,
   stateFolder,
   unitFile,
 } from '../paths.ts'
@@ -69,8 +71,9 @@ export async function startAgents(context: StepContext, names: readonly string[]
   await inBatches(nodesNamed(context, observed, names), hostsAtOnce, async ({ node, host }) => {
     const settings = settingsFor(
       desired,
-      { ...node, role: isMaster(node) ? 'master' : 'node' },
+      { ...node, role: isMaster(node) || (node.isInPool && node.isPrepared) ? 'master' : 'node' },
       observed.facts,
+      observed.nodes,
     )
     await agents.install(host)
     if (node.endpointAddress)
@@ -78,7 +81,7 @@ export async function startAgents(context: StepContext, names: readonly string[]
     if (node.endpointAddress && isOutdated(observed.facts.get(node.name)?.balancer))
       await routeApi(context, { node, host }, observed, { ...node, address: node.endpointAddress })
     if (node.isGuarded) await agents.run(host, 'guard-etcd')
-    if (isMaster(node)) await provideEtcdutl(context, host)
+    if (settings.role === 'master') await provideEtcdutl(context, host)
     await host.writeFile(unitFile(agentUnit), unit, { mode: 0o644 })
     // Stopped first: an agent with old settings must not look up to date if this is interrupted.
     await removeUnits(host, {
@@ -112,7 +115,10 @@ async function notStarted(host: Host): Promise<never> {
 
 /** Kubernetes' first images of etcd 3.6 have no program that restores a snapshot (kubernetes/kubernetes#134251). */
 export async function provideEtcdutl({ etcdutl }: Pick<StepContext, 'etcdutl'>, host: Host): Promise<void> {
-  const image = imageIn(manifestsIn(await readFiles(host, manifestPlaces('etcd'))), 'etcd')
+  const [etcd = ''] = (
+    await readFiles(host, [...manifestPlaces('etcd'), `${spareManifests}/etcd.yaml`])
+  ).values()
+  const image = imageIn({ etcd }, 'etcd')
   if (!/:3\.6\.[0-4]-\d/.test(image)) return
   const path = `${etcdToolsFolder}/etcdutl`
   await host
@@ -140,7 +146,15 @@ export async function removeAgent({ agents }: Pick<StepContext, 'agents'>, host:
   await removeUnits(host, {
     remove: [agentUnit, ...legacy.backups],
     stop: [workloadsUnit],
-    files: [installedFile, settingsFile, agentFiles.node, agentFiles.bundle, etcdToolsFolder, legacy.script],
+    files: [
+      installedFile,
+      settingsFile,
+      memberFile,
+      agentFiles.node,
+      agentFiles.bundle,
+      etcdToolsFolder,
+      legacy.script,
+    ],
   })
   await host.run(['rmdir', '/opt/holdfast', '/etc/holdfast', stateFolder]).catch(() => {})
 }

@@ -34,6 +34,7 @@ import { nodesNamed, type StepContext } from './step-context.ts'
 /** How a cluster was before a `convert`. */
 export interface Conversion {
   masters: string[]
+  spares?: string[] | undefined
   balancer?: BalancerSpec | undefined
   /** The next `convert` then begins a new record. */
   isFinished: boolean
@@ -54,6 +55,7 @@ interface Original {
 export const conversionFormat: Format<Conversion> = jsonFormat(
   object<Conversion>({
     masters: listOf(string),
+    spares: optional(listOf(string)),
     balancer: optional(objectWith<BalancerSpec>({})),
     isFinished: boolean,
     original: optional(

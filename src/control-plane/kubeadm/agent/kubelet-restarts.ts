@@ -1,0 +1,45 @@
+import { existsSync } from 'node:fs'
+import { command } from '../../../agent/command.ts'
+import { recordEvent } from '../../../agent/events/record.ts'
+import { isHealthy } from '../../../agent/node/own-health.ts'
+import { kubeletHealthUrl } from '../../../agent/settings/first-start.ts'
+import { decideRestart, type Restarts } from '../../../core/healing/own.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import { inKubernetes } from '../paths.ts'
+import { ownPause } from './own-state.ts'
+import { isActive, isListening, manifestPath, processOf } from './static-pods.ts'
+
+/** kubelet's probes restart a component that hangs. This covers kubelet itself, and components that it does not start. */
+async function ownProblem(): Promise<string | undefined> {
+  // After `kubeadm reset`, kubelet is not meant to run.
+  if (!existsSync(inKubernetes('kubelet.conf'))) return undefined
+  if (!(await isHealthy(kubeletHealthUrl))) {
+    if (!(await isActive('kubelet'))) return 'it did not run'
+    // An administrator may have moved or closed the port.
+    if (await isListening(Number(new URL(kubeletHealthUrl).port))) return 'it was not healthy'
+  }
+  const missing = masterManifests.find(
+    (name) => existsSync(manifestPath(name)) && processOf(name) === undefined,
+  )
+  return missing && `${missing} did not run`
+}
+
+/** Restarts a kubelet that stays broken. */
+export function kubeletKeeper(afterMs: number): () => Promise<void> {
+  let last: { restarts: Restarts; atMs: number } = { restarts: { count: 0 }, atMs: performance.now() }
+  return async () => {
+    const problem = await ownProblem()
+    const state = {
+      isBroken: problem !== undefined,
+      isPaused: problem !== undefined && (await ownPause()) !== undefined,
+    }
+    const atMs = performance.now()
+    const { restarts, isDue } = decideRestart(last.restarts, state, { elapsedMs: atMs - last.atMs, afterMs })
+    last = { restarts, atMs }
+    if (!isDue) return
+    recordEvent('KubeletRestarted', `restarted kubelet: ${problem}`)
+    await command('systemctl', ['reset-failed', 'kubelet'])
+    // A frozen kubelet ends only when systemd's timeout has passed.
+    await command('systemctl', ['restart', '--no-block', 'kubelet'])
+  }
+}

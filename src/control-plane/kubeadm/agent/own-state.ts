@@ -1,0 +1,94 @@
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { realpath } from 'node:fs/promises'
+import { command } from '../../../agent/command.ts'
+import { findCorruption } from '../../../agent/etcd/corruption.ts'
+import { readIfThere, writeIfChanged } from '../../../agent/files.ts'
+import { stoppedFolder } from '../../../base/constants.ts'
+import { type Format, jsonFormat } from '../../../base/format.ts'
+import { number, object, string } from '../../../base/shape.ts'
+import { dataFolderIn, type Manifests } from '../manifests/static-pod.ts'
+import * as paths from '../paths.ts'
+import { manifestPath, processOf } from './static-pods.ts'
+
+/** What a host finds out about itself for healing. */
+
+const namesIn = (folder: string): string[] => (existsSync(folder) ? readdirSync(folder) : [])
+
+const runsKubeadm = (): boolean =>
+  readdirSync('/proc').some((pid) => {
+    try {
+      return /^\d+$/.test(pid) && readFileSync(`/proc/${pid}/comm`, 'utf8') === 'kubeadm\n'
+    } catch {
+      // It has just ended.
+      return false
+    }
+  })
+
+const isLocked = async (): Promise<boolean> =>
+  existsSync(paths.operatorLockFile) &&
+  command('flock', ['--shared', '--nonblock', paths.operatorLockFile, 'true']).then(
+    () => false,
+    () => true,
+  )
+
+/** What an operator is doing on this host, or has not finished. */
+export async function ownPause(): Promise<string | undefined> {
+  if (await isLocked()) return 'an operator is changing the cluster'
+  if (namesIn(stoppedFolder).length > 0) return 'a component is stopped on purpose'
+  if (namesIn(paths.recoveryManifests).length > 0) return 'a recovery is unfinished'
+  if (existsSync(paths.placeholderMark)) return 'a restore is unfinished'
+  if (existsSync(paths.settingsJournal)) return 'settings are changing'
+  return runsKubeadm() ? 'kubeadm is running' : undefined
+}
+
+/** The time since the first process started. In a container, the kernel has run for longer. */
+export function uptimeMs(): number {
+  const startTicks = readFileSync('/proc/1/stat', 'utf8').replace(/.*\) /s, '').split(' ')[19]
+  return Number.parseFloat(readFileSync('/proc/uptime', 'utf8')) * 1000 - Number(startTicks) * 10
+}
+
+/** What a host remembers from the time when it worked. */
+export interface MemberMemory {
+  /** The latest generation of etcd that it has served. */
+  generation: number
+  /** Of the file system with etcd's data. */
+  mountPoint: string
+}
+
+const memoryFormat: Format<MemberMemory> = jsonFormat(
+  object<MemberMemory>({ generation: number, mountPoint: string }),
+)
+
+export async function readMemory(): Promise<MemberMemory | undefined> {
+  const text = await readIfThere(paths.memberFile)
+  return text === undefined ? undefined : memoryFormat.tryParse(text, paths.memberFile)
+}
+
+/** mountinfo writes a space as \040. */
+const mountPoints = (): string[] =>
+  readFileSync('/proc/self/mountinfo', 'utf8')
+    .split('\n')
+    .flatMap((line) => line.split(' ')[4] ?? [])
+    .map((path) =>
+      path.replaceAll(/\\(\d{3})/g, (_, code: string) => String.fromCharCode(Number.parseInt(code, 8))),
+    )
+
+export async function remember(manifests: Manifests, generation: number): Promise<void> {
+  const folder = await realpath(dataFolderIn(manifests)).catch(() => dataFolderIn(manifests))
+  const [mountPoint = '/'] = mountPoints()
+    .filter((path) => paths.isWithin(folder, path))
+    .sort((one, other) => other.length - one.length)
+  await writeIfChanged(paths.memberFile, memoryFormat.write({ generation, mountPoint }))
+}
+
+/** A disk that is missing is not lost data, and a new member must not fill the disk beneath it. */
+export const whyUnmounted = (memory: MemberMemory | undefined): string | undefined =>
+  memory && !mountPoints().includes(memory.mountPoint) ? `${memory.mountPoint} is not mounted` : undefined
+
+/** Why a member that does not serve can never start again. */
+export async function whyDataLost(node: string, manifests: Manifests): Promise<string | undefined> {
+  const log = `${dataFolderIn(manifests)}/member/wal`
+  if (!existsSync(log)) return `${log} is missing`
+  if (processOf('etcd') !== undefined) return undefined
+  return (await findCorruption(node, manifestPath('etcd'))) && "etcd's log says that it is damaged"
+}

@@ -1,0 +1,185 @@
+import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
+import { ports } from '../../../base/constants.ts'
+import { type Format, jsonFormat } from '../../../base/format.ts'
+import { boolean, listOf, number, object, optional, string } from '../../../base/shape.ts'
+import {
+  emptyRecord,
+  type HealingRecord,
+  type HostReport,
+  type Pool,
+  type PoolHost,
+  type PoolMember,
+} from '../../../core/healing/pool.ts'
+import { type EtcdClient, type EtcdMember, type EtcdStatus, etcdClient } from '../../../kube/etcd/client.ts'
+import { peerUrl } from '../manifests/new-manifests.ts'
+import type { PoolAddress } from '../settings.ts'
+import { generationOf } from './etcd.ts'
+
+/** How masters and spares see each other: through etcd's member list, and through keys that no user of the API can reach. */
+
+const folder = '/holdfast/healing/'
+const recordKey = `${folder}record`
+const reportKey = (host: string): string => `${folder}hosts/${host}`
+
+const reportFormat: Format<HostReport> = jsonFormat(
+  object<HostReport>({
+    isStandingBy: boolean,
+    unfit: optional(string),
+    lostData: optional(string),
+    fingerprint: optional(string),
+    version: optional(string),
+    reaches: listOf(string),
+    pause: optional(string),
+  }),
+)
+
+/** A record that came with a backup belongs to an earlier generation. */
+const recordFormat: Format<HealingRecord & { generation: number }> = jsonFormat(
+  object<HealingRecord & { generation: number }>({
+    generation: number,
+    attempts: number,
+    lastLearner: optional(string),
+    rejoining: optional(string),
+  }),
+)
+
+const timeoutMs = 3_000
+/** A report is written at least this often, and counts as recent for four times as long. */
+const reportEveryMs = 5_000
+
+/** One host's etcd, whatever cluster it belongs to. */
+export interface Probe extends PoolAddress {
+  client: EtcdClient
+  status?: EtcdStatus | undefined
+  /** Its linearizable member list. Only a voter with a quorum has one. */
+  members?: EtcdMember[] | undefined
+}
+
+export interface ObservedPool extends Pool {
+  members: readonly EtcdMember[]
+  /** The member that was asked. */
+  client: EtcdClient
+  generation: number
+  /** @returns false if another agent has changed the record since this observation */
+  store(record: HealingRecord): Promise<boolean>
+}
+
+export interface PoolObserver {
+  /** @param isUrgent leaves out the hosts that had no member last time, because a dead one takes seconds */
+  probe(isUrgent: boolean): Promise<Probe[]>
+  /** @param leastGeneration the latest that this host has served. @throws EtcdError */
+  observe(probes: readonly Probe[], leastGeneration: number): Promise<ObservedPool | undefined>
+  report(pool: ObservedPool, report: HostReport): Promise<void>
+}
+
+export function poolObserver(self: string, addresses: readonly PoolAddress[]): PoolObserver {
+  let clients = { cert: '', all: [] as Probe[] }
+  let members: readonly EtcdMember[] | undefined
+  const changes = new Map<string, { modRevision: number; atMs: number }>()
+  let written = { text: '', atMs: 0 }
+
+  /** A renewed certificate gets new clients. */
+  async function connect(): Promise<Probe[]> {
+    const tls = await readEtcdClientPki()
+    if (tls.cert === clients.cert) return clients.all
+    for (const { client } of clients.all) client.close()
+    const open = ({ address }: PoolAddress): EtcdClient =>
+      etcdClient({ ...tls, endpoints: [`https://${address}:${ports.etcd.main.client}`], timeoutMs })
+    clients = { cert: tls.cert, all: addresses.map((host) => ({ ...host, client: open(host) })) }
+    return clients.all
+  }
+
+  /** A report is recent if this agent saw it change recently, so no other host's clock matters. */
+  function isRecent(key: string, modRevision: number): boolean {
+    const last = changes.get(key)
+    if (last?.modRevision !== modRevision)
+      changes.set(key, { modRevision, atMs: last ? performance.now() : Number.NEGATIVE_INFINITY })
+    return performance.now() - (changes.get(key)?.atMs ?? 0) < 4 * reportEveryMs
+  }
+
+  return {
+    async probe(isUrgent) {
+      const isAsked = (host: Probe): boolean =>
+        !isUrgent || !members || host.name === self || !!memberOf(host, members)
+      return Promise.all((await connect()).map((host) => (isAsked(host) ? probe(host) : host)))
+    },
+    async observe(probes, leastGeneration) {
+      const generation = Math.max(leastGeneration, ...probes.map(generationIn))
+      const [source] = probes
+        .filter((one) => one.members)
+        .sort(
+          (one, other) =>
+            generationIn(other) - generationIn(one) ||
+            Number(other.name === self) - Number(one.name === self),
+        )
+      members = source?.members
+      if (!source?.members) {
+        changes.clear()
+        return undefined
+      }
+      const { client, members: list } = source
+      const { items } = await client.range(folder)
+      const hosts = probes.map((host): PoolHost => {
+        const { value, modRevision = 0 } = items.find(({ key }) => key === reportKey(host.name)) ?? {}
+        const report = value ? reportFormat.tryParse(value, reportKey(host.name)) : undefined
+        const isReporting = isRecent(host.name, modRevision) && report !== undefined
+        return { name: host.name, member: describeMember(host, list), report, isReporting }
+      })
+      const stored = items.find(({ key }) => key === recordKey)
+      const record = stored && recordFormat.tryParse(stored.value, recordKey)
+      return {
+        hosts,
+        doubt:
+          generationIn(source) < generation
+            ? 'a recovery has replaced this cluster of etcd'
+            : whyStranger(probes, list),
+        record: record?.generation === generation ? record : emptyRecord,
+        members: list,
+        client,
+        generation,
+        store: (next) =>
+          client.putIfRevision(
+            recordKey,
+            recordFormat.write({ ...next, generation }),
+            stored?.modRevision ?? 0,
+          ),
+      }
+    },
+    async report({ client }, report) {
+      const text = reportFormat.write(report)
+      if (text === written.text && performance.now() - written.atMs < reportEveryMs) return
+      await client.put(reportKey(self), text)
+      written = { text, atMs: performance.now() }
+    },
+  }
+}
+
+async function probe(host: Probe): Promise<Probe> {
+  const [status, list] = await Promise.all([
+    host.client.status().catch(() => undefined),
+    host.client.memberList().catch(() => undefined),
+  ])
+  return { ...host, status, members: status && list?.members }
+}
+
+/** 0 if it does not answer. */
+export const generationIn = ({ status }: Probe): number => (status ? generationOf(status.revision) : 0)
+
+export const memberOf = (host: PoolAddress, members: readonly EtcdMember[]): EtcdMember | undefined =>
+  members.find(({ peerUrls }) => peerUrls.includes(peerUrl(host)))
+
+function describeMember(host: Probe, members: readonly EtcdMember[]): PoolMember | undefined {
+  const member = memberOf(host, members)
+  if (!member) return undefined
+  const { id, name, isLearner } = member
+  const state = !isLearner ? 'voter' : name === '' ? 'unstarted' : 'learner'
+  return { id, state, serves: host.status?.memberId === id && (isLearner || host.members !== undefined) }
+}
+
+function whyStranger(hosts: readonly PoolAddress[], members: readonly EtcdMember[]): string | undefined {
+  const stranger = members.find((member) => !hosts.some((host) => memberOf(host, [member])))
+  return (
+    stranger &&
+    `the member at ${stranger.peerUrls[0]} belongs to no master or spare. Run \`holdfast update cluster\``
+  )
+}

@@ -1,0 +1,73 @@
+import { existsSync, readFileSync } from 'node:fs'
+import { rename, rm } from 'node:fs/promises'
+import { command } from '../../../agent/command.ts'
+import { writeDurably } from '../../../agent/files.ts'
+import { ownApi } from '../../../agent/node/own-api.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import { dataFolderIn, type Manifests, translateManifest } from '../manifests/static-pod.ts'
+import { relabelNode } from '../observe/nodes.ts'
+import { guardFile, inKubernetes, spareManifests } from '../paths.ts'
+import { guardEtcd } from './etcd-guard.ts'
+import { endControlPlane, keepData, startPods } from './master.ts'
+import { untilApiserverWorks } from './restart.ts'
+import { manifestPath, ownManifests, writeManifest } from './static-pods.ts'
+
+/** The tasks that turn a spare into a master and back. Each can be repeated. */
+
+/** The manifests that this host would run as a master. Undefined unless it is a spare, or is becoming a master. */
+export function readSpareManifests(): Required<Manifests> | undefined {
+  if (!masterManifests.every((name) => existsSync(manifestPath(name, spareManifests)))) return undefined
+  const entries = masterManifests.map((name) => [
+    name,
+    readFileSync(manifestPath(name, spareManifests), 'utf8'),
+  ])
+  return Object.fromEntries(entries) as Required<Manifests>
+}
+
+/** Replaces them as a whole, so that a spare never mixes two versions. */
+export async function keepSpareManifests({ manifests }: { manifests: Manifests }): Promise<void> {
+  const draft = `${spareManifests}.new`
+  for (const name of masterManifests) await writeDurably(manifestPath(name, draft), manifests[name] ?? '')
+  await rm(spareManifests, { recursive: true, force: true })
+  await rename(draft, spareManifests)
+}
+
+/** Ends the control plane of a host whose member was removed. It keeps its keys, its manifests and etcd's old data. */
+export async function standBy(): Promise<void> {
+  const manifests = ownManifests()
+  if (masterManifests.every((name) => manifests[name])) await keepSpareManifests({ manifests })
+  await rm(guardFile, { force: true })
+  await endControlPlane()
+  await keepData(dataFolderIn({ ...readSpareManifests(), ...manifests }))
+  await command('systemctl', ['daemon-reload'])
+}
+
+function preparedManifests(): Required<Manifests> {
+  const manifests = readSpareManifests()
+  if (!manifests) throw new Error(`this host has no manifests in ${spareManifests}`)
+  return manifests
+}
+
+/** Starts the learner that the leader has added. @param initialCluster all members, as `a=https://10.0.0.1:2380,…` */
+export async function joinEtcd({ initialCluster }: { initialCluster: string }): Promise<void> {
+  const manifests = preparedManifests()
+  const flags = {
+    'initial-cluster': initialCluster,
+    'initial-cluster-state': 'existing',
+    'force-new-cluster': undefined,
+  }
+  await keepData(dataFolderIn(manifests))
+  await writeManifest('etcd', translateManifest(manifests.etcd, 'etcd', { addresses: new Map(), flags }))
+}
+
+/** Completes a master whose member votes. */
+export async function startControlPlane({ node }: { node: string }): Promise<void> {
+  const manifests = preparedManifests()
+  await guardEtcd()
+  // The controllers would only slow down the apiserver's start.
+  await startPods({ manifests: { 'kube-apiserver': manifests['kube-apiserver'] } })
+  await untilApiserverWorks()
+  await startPods({ manifests })
+  await relabelNode(await ownApi(inKubernetes('admin.conf'))(), node, true)
+  await rm(spareManifests, { recursive: true })
+}

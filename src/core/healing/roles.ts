@@ -1,0 +1,24 @@
+import type { HostSpec } from '../../spec/types.ts'
+import type { HostNode } from '../plan/host-node.ts'
+
+/**
+ * The declared hosts with the roles that they have now. A declaration fixes which hosts are masters or spares, and how
+ * many of them are masters. etcd's members say which, so that no plan undoes a swap.
+ */
+export function withPresentRoles(
+  hosts: readonly HostSpec[],
+  nodes: readonly Pick<HostNode, 'name' | 'member' | 'unreachable'>[],
+): HostSpec[] {
+  const rank = ({ name, role }: HostSpec): number => {
+    const { member, unreachable } = nodes.find((node) => node.name === name) ?? {}
+    const claim = member === 'voter' ? 0 : member ? 1 : unreachable ? 3 : 2
+    return 2 * claim + Number(role === 'spare')
+  }
+  const masters = hosts
+    .filter(({ role }) => role !== 'node')
+    .sort((one, other) => rank(one) - rank(other))
+    .slice(0, hosts.filter(({ role }) => role === 'master').length)
+  return hosts.map((host) =>
+    host.role === 'node' ? host : { ...host, role: masters.includes(host) ? 'master' : 'spare' },
+  )
+}
