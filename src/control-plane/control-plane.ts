@@ -6,7 +6,7 @@ import type { Genesis } from '../core/quorum/records.ts'
 import type { Copy, Left, Recovery } from '../core/quorum/recovery.ts'
 import type { KubeConnection } from '../kube/api/api.ts'
 import type { EtcdAccess, MemberStatus } from '../kube/etcd/view.ts'
-import type { Declaration, EtcdName } from '../spec/types.ts'
+import type { ClusterSpec, Declaration, EtcdName } from '../spec/types.ts'
 import type { Backup } from '../state/backups/backup.ts'
 import type { BackupStore } from '../state/backups/store.ts'
 import type { CertificatePair } from '../state/pki/certificates.ts'
@@ -26,6 +26,8 @@ export interface ControlPlaneProvider extends Provisioner, MachineAgents {
   backups(cluster: string): Promise<BackupStore>
   /** What the agents did, also on machines that are gone. */
   events(cluster: string): Promise<MachineEvents[]>
+  /** What will happen to broken machines, by machine. Missing where the masters' heartbeats say that. */
+  repairs?(cluster: ClusterSpec): Promise<Map<string, string>>
   open(declaration: Declaration): Promise<ControlPlane>
 }
 

@@ -1,7 +1,8 @@
 import { InvalidInputError } from '../base/errors.ts'
 import { assignSeats, groupWithDefaults } from './defaults.ts'
+import { withHealing } from './healing.ts'
 import { withoutV } from './kubernetes-version.ts'
-import { hostGroups, inSeatOrder, nodeGroup } from './master-groups.ts'
+import { hasSpares, hostGroups, inSeatOrder, nodeGroup } from './master-groups.ts'
 import { andList } from './nearest.ts'
 import type { BalancerSpec, ClusterSpec, Declaration, HostSpec, InstanceGroupSpec } from './types.ts'
 
@@ -167,6 +168,13 @@ export function withHostRoles(declaration: Declaration, roles: HostRoles): Decla
     declaration,
     hosts.map((host) => ({ ...host, role: roleOf(host.name) })),
   )
+}
+
+/** The same for an operator's choice. A cluster that has or had a spare keeps healing when its last spare leaves. */
+export function withChosenRoles(declaration: Declaration, roles: HostRoles): Declaration {
+  const { cluster, groups } = withHostRoles(declaration, roles)
+  const heals = [declaration.cluster, cluster].some(({ spec }) => hasSpares(spec.hosts ?? []))
+  return { cluster: heals ? withHealing(cluster) : cluster, groups }
 }
 
 export const withHosts = ({ cluster }: Declaration, hosts: HostSpec[]): Declaration => ({

@@ -54,7 +54,7 @@ export function registerConvert(parent: CliCommand, cli: Cli): void {
           [],
           'Add --masters A,B,C, --spares D, or --balancer vip=ADDRESS.',
         )
-      const [{ withBalancer, withHostRoles }, { parseBalancer }] = await Promise.all([
+      const [{ withBalancer, withChosenRoles }, { parseBalancer }] = await Promise.all([
         import('../../spec/change.ts'),
         import('../../spec/balancer.ts'),
       ])
@@ -64,7 +64,7 @@ export function registerConvert(parent: CliCommand, cli: Cli): void {
         command: `${cli.command} ${cluster}${flagWords({ masters: masters?.join(','), spares: options.spares, balancer: options.balancer })}`,
         run: convertCluster,
         change: (declaration) => {
-          const changed = masters || spares ? withHostRoles(declaration, { masters, spares }) : declaration
+          const changed = masters || spares ? withChosenRoles(declaration, { masters, spares }) : declaration
           return balancer ? withBalancer(changed, balancer) : changed
         },
       })

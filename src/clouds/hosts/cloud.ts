@@ -61,13 +61,14 @@ export const openCloud: OpenCloud = ({ home, store, acceptNewHostKeys }) => {
 
 /**
  * Prints when the machine's first process started, in seconds; in a container, that is not when the kernel booted. Then
- * prints the address of its apiserver, because SSH may use an alias or another network.
+ * prints the address of its apiserver, because SSH may use an alias or another network, and the folders that have its manifest.
  */
 const machineScript = `
 booted=$(sed -n 's/^btime //p' /proc/stat)
 set -- $(sed 's/.*) //' /proc/1/stat)
 echo $((booted + \${20} / 100))
-sed -n 's/^ *- --advertise-address=//p' /etc/kubernetes/manifests/kube-apiserver.yaml 2>/dev/null || :`
+echo "$(sed -n 's/^ *- --advertise-address=//p' /etc/kubernetes/manifests/kube-apiserver.yaml 2>/dev/null)"
+cd /etc/kubernetes 2>/dev/null && ls manifests/kube-apiserver.yaml holdfast-stopped/kube-apiserver.yaml holdfast-recovery/kube-apiserver.yaml 2>/dev/null || :`
 
 interface Answer extends Pick<HostNode, 'name' | 'member' | 'unreachable'> {
   bootedMs: number
@@ -78,17 +79,22 @@ interface Answer extends Pick<HostNode, 'name' | 'member' | 'unreachable'> {
 async function askHost(host: HostSpec, options: SshOptions): Promise<Answer> {
   const { name } = host
   try {
-    const [seconds, advertised] = (
+    const [seconds, advertised, manifest] = (
       await connectTo(host, options).run(['sh', '-c', machineScript])
     ).stdout.split('\n')
-    return { name, bootedMs: Number(seconds) * 1000, ...(advertised && { advertised, member: 'voter' }) }
+    return {
+      name,
+      bootedMs: Number(seconds) * 1000,
+      ...(advertised && { advertised }),
+      ...(manifest && { member: 'voter' }),
+    }
   } catch (error) {
-    // A silent master counts as one until a spare runs an apiserver.
+    // A silent host may be a master. So it ranks between those that have an apiserver and those that have none.
     return {
       name,
       bootedMs: 0,
       unreachable: messageOf(error),
-      ...(host.role === 'master' && { member: 'learner' }),
+      member: 'learner',
     }
   }
 }

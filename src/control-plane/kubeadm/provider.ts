@@ -8,6 +8,7 @@ import { planUncordonHosts } from '../../core/plan/take-back.ts'
 import { versionProblems } from '../../core/plan/versions.ts'
 import { componentNames } from '../../core/quorum/components.ts'
 import { withHostRoles, withHosts } from '../../spec/change.ts'
+import { healingOf } from '../../spec/healing.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 import { tryReadDeclared } from '../../state/declared.ts'
@@ -30,7 +31,7 @@ import { type Agents, openAgents, softwareOfHosts } from './connect/agents.ts'
 import { withOperatorLock } from './connect/operator-lock.ts'
 import { kubeadmControlPlane } from './control-plane.ts'
 import { backupsOfHosts } from './etcd/backups.ts'
-import { fetchEvents } from './observe/events.ts'
+import { fetchEvents, fetchRepairs } from './observe/events.ts'
 import { planHosts, withAgents } from './plan.ts'
 import { withSettings } from './plan-settings.ts'
 import { currentSpares, swapProblems, withSpares } from './plan-spares.ts'
@@ -210,6 +211,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     },
     followMarks: async (machineId) => agents.run(await cloud.host(machineId), 'follow-marks'),
     backups: async (cluster) => backupsOfHosts(home, await mastersOf(cluster)),
+    repairs: (cluster) => fetchRepairs(healingOf(cluster.spec) ? access(cluster).masters : []),
     events: async (cluster) => fetchEvents(store, cluster, await mastersOf(cluster)),
   }
 }

@@ -21,6 +21,7 @@ export const repairReasons = [
   'EtcdMemberRemoved',
   'EtcdDataSetAside',
   'ApiserverRestarted',
+  'KubeletRestarted',
 ] as const
 
 export const metricHelp = {

@@ -69,9 +69,10 @@ export interface ListedMachine extends Machine {
 
 export async function listMachines(operation: Operation, cluster: Cluster): Promise<ListedMachine[]> {
   const { declaration, cloud } = cluster
-  const [inventory, agentSha256] = await Promise.all([
+  const [inventory, agentSha256, asked] = await Promise.all([
     cloud.observe(cluster.name),
     cluster.provider.agentSha256(),
+    cluster.provider.repairs?.(declaration.cluster),
   ])
   const outdated = new Map(
     outdatedMachines(declaration, inventory, agentSha256).map((one) => [one.machine.id, one.differences]),
@@ -83,7 +84,8 @@ export async function listMachines(operation: Operation, cluster: Cluster): Prom
       return { ...machine, ...(heartbeat ? { heartbeat } : {}), ...(differences ? { differences } : {}) }
     }),
   )
-  const repairs = repairsIn(listed.map(({ role, heartbeat }) => (role === 'master' ? heartbeat : undefined)))
+  const repairs =
+    asked ?? repairsIn(listed.map(({ role, heartbeat }) => (role === 'master' ? heartbeat : undefined)))
   return listed.map((machine) => {
     const repair = repairs.get(machine.id)
     return repair ? { ...machine, repair } : machine

@@ -5,7 +5,8 @@ import type { KubeadmProvider } from '../../control-plane/kubeadm/provider.ts'
 import { withPresentRoles } from '../../core/healing/roles.ts'
 import { hasTraces } from '../../core/plan/host-node.ts'
 import type { ChangeHosts, DrainSettings, StepDescription } from '../../core/steps.ts'
-import { withHostRoles, withHosts, withoutHost } from '../../spec/change.ts'
+import type { HostRoles } from '../../spec/change.ts'
+import { withChosenRoles, withHosts, withoutHost } from '../../spec/change.ts'
 import { hasSpares, mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, Declaration, HostSpec } from '../../spec/types.ts'
 import { declaredClusters, readDeclared } from '../../state/declared.ts'
@@ -86,19 +87,16 @@ export async function removeHost(
   )
   const losses = await lossWarnings(await openCluster(operation, cluster), [{ id: name }])
   if (carryOut) for (const { message } of losses) operation.report({ type: 'warning', message })
-  const spares = hosts.flatMap((host) =>
-    host.role === 'spare' && host.name !== name && !masters?.includes(host.name) ? host.name : [],
-  )
-  const roles = { masters: masters ?? mastersAmong(hosts).map((host) => host.name), spares }
+  const isSpare = hosts.some((host) => host.name === name && host.role === 'spare')
+  const roles = rolesWithout(hosts, name, masters, isSpare ? successor : undefined)
   // The agents must forget a spare before it leaves.
-  const changesRoles =
-    masters !== undefined || hosts.some((host) => host.name === name && host.role === 'spare')
-  const plan = changesRoles
-    ? await changeCluster(operation, cluster, (declaration) => withHostRoles(declaration, roles), {
-        carryOut,
-        drain,
-      })
-    : undefined
+  const plan =
+    masters || isSpare
+      ? await changeCluster(operation, cluster, (declaration) => withChosenRoles(declaration, roles), {
+          carryOut,
+          drain,
+        })
+      : undefined
   const step: StepDescription & ChangeHosts = {
     action: 'remove-host',
     nodes: [name],
@@ -115,6 +113,20 @@ export async function removeHost(
     })
   const { steps = [], quorum = [], problems = [] } = plan ?? {}
   return { cluster, steps: [...steps, step], quorum, problems: [...problems, ...losses] }
+}
+
+/** @param newSpare takes the place of a spare that leaves */
+function rolesWithout(
+  hosts: readonly HostSpec[],
+  leaving: string,
+  masters: readonly string[] = mastersAmong(hosts).map(({ name }) => name),
+  newSpare?: string,
+): HostRoles {
+  const spares = hosts.filter(
+    ({ name, role }) =>
+      (role === 'spare' || name === newSpare) && name !== leaving && !masters.includes(name),
+  )
+  return { masters, spares: spares.map(({ name }) => name) }
 }
 
 async function clusterWith(

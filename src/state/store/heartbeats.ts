@@ -57,7 +57,9 @@ const repairPrefix = 'repair of '
 export const repairPart = (machine: string): string => `${repairPrefix}${machine}`
 
 /** What these masters report about broken machines, by machine. Newer reports override those of a frozen master. */
-export function repairsIn(heartbeats: readonly (Heartbeat | undefined)[]): Map<string, string> {
+export function repairsIn(
+  heartbeats: readonly (Pick<Heartbeat, 'at' | 'waiting'> | undefined)[],
+): Map<string, string> {
   const parts = heartbeats
     .flatMap((heartbeat) => heartbeat ?? [])
     .sort((one, other) => one.at.localeCompare(other.at))

@@ -20,8 +20,9 @@ import { inKubernetes } from '../paths.ts'
 import type { PoolAddress } from '../settings.ts'
 import { ownReporter } from './own-report.ts'
 import { readMemory, uptimeMs } from './own-state.ts'
-import { memberOf, type ObservedPool, poolObserver } from './pool.ts'
+import { type ObservedPool, poolObserver } from './pool.ts'
 import { readSpareManifests } from './spare.ts'
+import { ownManifests } from './static-pods.ts'
 
 export interface HealingOptions extends Healing {
   self: string
@@ -74,13 +75,18 @@ export function healer(options: HealingOptions): Healer {
       try {
         const [probes, memory] = await Promise.all([observer.probe(isUrgent), readMemory()])
         const pool = await observer.observe(probes, memory?.generation ?? 0)
-        const { name, hasManifests, hasSpareManifests, serves, ...report } = await describe(probes, memory)
+        const { name, hasManifests, hasSpareManifests, serves, ...report } = await describe(
+          probes,
+          memory,
+          pool?.generation,
+        )
         isUrgent = pool?.hosts.some((host) => host.member && !isVoter(host)) ?? false
         const step = pool && decideOwn({ name, hasManifests, hasSpareManifests, serves, ...report }, pool)
         if (step && !wasBusy) startOwnStep(step, pool)
         if (pool) await observer.report(pool, report)
         const status = probes.find((one) => one.name === self)?.status
-        if (!pool || !serves || !status || status.leaderId !== status.memberId) return
+        const isListed = pool?.members.some(({ id }) => id === status?.memberId)
+        if (!pool || !isListed || !serves || !status || status.leaderId !== status.memberId) return
         const hosts = pool.hosts.map((host) =>
           host.name === self ? { ...host, report, isReporting: true } : host,
         )
@@ -103,20 +109,17 @@ export function healer(options: HealingOptions): Healer {
 async function takeOwnStep(
   step: OwnStep,
   { members }: ObservedPool,
-  { self, pool }: HealingOptions,
+  { self }: HealingOptions,
 ): Promise<void> {
   if (step === 'stand-by') {
-    await runApart(step, {})
+    await runApart(step, { etcdManifest: ownManifests().etcd ?? '' })
     recordEvent(
       'EtcdDataSetAside',
       'its member was removed, so this host stopped its control plane and is a spare now',
     )
   } else if (step === 'join-etcd') {
     const ownName = flagIn(readSpareManifests() ?? {}, 'etcd', 'name') ?? self
-    const peers = pool.flatMap((host) => {
-      const member = memberOf(host, members)
-      return member ? `${host.name === self ? ownName : member.name || host.name}=${peerUrl(host)}` : []
-    })
+    const peers = members.flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name || ownName}=${url}`))
     await runApart(step, { initialCluster: peers.join(',') })
   } else {
     await runApart(step, { node: self })

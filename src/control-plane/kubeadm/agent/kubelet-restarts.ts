@@ -10,7 +10,7 @@ import { ownPause } from './own-state.ts'
 import { isActive, isListening, manifestPath, processOf } from './static-pods.ts'
 
 /** kubelet's probes restart a component that hangs. This covers kubelet itself, and components that it does not start. */
-async function ownProblem(): Promise<string | undefined> {
+export async function kubeletProblem(): Promise<string | undefined> {
   // After `kubeadm reset`, kubelet is not meant to run.
   if (!existsSync(inKubernetes('kubelet.conf'))) return undefined
   if (!(await isHealthy(kubeletHealthUrl))) {
@@ -28,7 +28,7 @@ async function ownProblem(): Promise<string | undefined> {
 export function kubeletKeeper(afterMs: number): () => Promise<void> {
   let last: { restarts: Restarts; atMs: number } = { restarts: { count: 0 }, atMs: performance.now() }
   return async () => {
-    const problem = await ownProblem()
+    const problem = await kubeletProblem()
     const state = {
       isBroken: problem !== undefined,
       isPaused: problem !== undefined && (await ownPause()) !== undefined,

@@ -21,6 +21,8 @@ export async function prepareMaster({
   keys,
   ...input
 }: KubeadmInput & { keys: readonly CarriedFile[] }): Promise<void> {
+  // A spare is not ready while it lacks its certificates.
+  await rm(paths.spareManifests, { recursive: true, force: true })
   // Administrators copy admin.conf to workers.
   if (!existsSync(paths.kubeadmFile) && !existsSync(manifestPath('kube-apiserver')))
     for (const file of masterFiles) await moveIfThere(file, workersOwn(file))

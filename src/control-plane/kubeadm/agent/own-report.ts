@@ -8,6 +8,7 @@ import type { HostReport } from '../../../core/healing/pool.ts'
 import { controlPlaneFingerprint } from '../manifests/fingerprint.ts'
 import { dataFolderIn, imagesIn, type Manifests, versionIn } from '../manifests/static-pod.ts'
 import { provideImages } from './kubeadm.ts'
+import { kubeletProblem } from './kubelet-restarts.ts'
 import { type MemberMemory, ownPause, remember, whyDataLost, whyUnmounted } from './own-state.ts'
 import { generationIn, type Probe } from './pool.ts'
 import { readSpareManifests } from './spare.ts'
@@ -26,8 +27,18 @@ interface Inspection {
 
 async function inspect(manifests: Manifests, isSpare: boolean): Promise<Inspection> {
   const fingerprint = await controlPlaneFingerprint(localHost(), manifests)
-  const [image] = (isSpare && (await provideImages(imagesIn(manifests)))) || []
-  return { fingerprint, version: versionIn(manifests), lacks: image && `it lacks the image ${image}` }
+  return {
+    fingerprint,
+    version: versionIn(manifests),
+    lacks: isSpare ? await whyLacking(manifests) : undefined,
+  }
+}
+
+async function whyLacking(manifests: Manifests): Promise<string | undefined> {
+  const problem = await kubeletProblem()
+  if (problem) return `its kubelet is broken: ${problem}`
+  const [image] = (await provideImages(imagesIn(manifests))) ?? []
+  return image && `it lacks the image ${image}`
 }
 
 /** Returns the last inspection of these manifests, and starts the next one when it is due. Pulling an image may take minutes. */
@@ -59,24 +70,30 @@ async function whyNoRoom(manifests: Manifests, probes: readonly Probe[]): Promis
   return lackingMb > 0 ? `the disk of ${folder} lacks ${lackingMb} MB` : undefined
 }
 
+/** @param generation the latest that any master or spare has */
+type OwnReporter = (
+  probes: readonly Probe[],
+  memory: MemberMemory | undefined,
+  generation: number | undefined,
+) => Promise<OwnState & HostReport>
+
 /** Describes this master or spare, for its own decision and for the leader's. */
-export function ownReporter(
-  name: string,
-): (probes: readonly Probe[], memory: MemberMemory | undefined) => Promise<OwnState & HostReport> {
+export function ownReporter(name: string): OwnReporter {
   const inspected = inspector()
-  return async (probes, memory) => {
+  return async (probes, memory, generation = 0) => {
     const [running, spare] = [ownManifests(), readSpareManifests()]
     const manifests = { ...spare, ...running }
     const hasManifests = Object.keys(running).length > 0
     const isStandingBy = spare !== undefined && !hasManifests
     const own = probes.find((one) => one.name === name)
-    const serves = own?.members !== undefined
+    // Masters that a recovery has left out may still have a quorum among themselves, and load balancers would use them.
+    const serves = own?.members !== undefined && generationIn(own) >= generation
     const unmounted = serves ? undefined : whyUnmounted(memory)
     if (serves || (isStandingBy && !unmounted))
-      await remember(manifests, Math.max(memory?.generation ?? 0, own ? generationIn(own) : 0))
+      await remember(manifests, Math.max(memory?.generation ?? 0, generation))
     const { fingerprint, version, lacks } = inspected(manifests, isStandingBy)
     // Without a memory of its disk, a missing mount would look like lost data.
-    const mayHaveLost = memory && !unmounted && !spare && running.etcd && !own?.status
+    const mayHaveLost = memory && !unmounted && running.etcd && !own?.status
     return {
       name,
       hasManifests,

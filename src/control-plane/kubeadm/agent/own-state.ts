@@ -1,14 +1,15 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { realpath } from 'node:fs/promises'
+import { realpath, stat } from 'node:fs/promises'
 import { command } from '../../../agent/command.ts'
 import { findCorruption } from '../../../agent/etcd/corruption.ts'
 import { readIfThere, writeIfChanged } from '../../../agent/files.ts'
 import { stoppedFolder } from '../../../base/constants.ts'
+import { isErrno } from '../../../base/errors.ts'
 import { type Format, jsonFormat } from '../../../base/format.ts'
 import { number, object, string } from '../../../base/shape.ts'
-import { dataFolderIn, type Manifests } from '../manifests/static-pod.ts'
+import { dataFolderIn, flagIn, type Manifests } from '../manifests/static-pod.ts'
 import * as paths from '../paths.ts'
-import { manifestPath, processOf } from './static-pods.ts'
+import { isActive, manifestPath, processOf } from './static-pods.ts'
 
 /** What a host finds out about itself for healing. */
 
@@ -83,12 +84,23 @@ export async function remember(manifests: Manifests, generation: number): Promis
 
 /** A disk that is missing is not lost data, and a new member must not fill the disk beneath it. */
 export const whyUnmounted = (memory: MemberMemory | undefined): string | undefined =>
-  memory && !mountPoints().includes(memory.mountPoint) ? `${memory.mountPoint} is not mounted` : undefined
+  memory && !mountPoints().includes(memory.mountPoint)
+    ? `${memory.mountPoint} is not mounted. If that is intended, remove ${paths.memberFile}`
+    : undefined
 
 /** Why a member that does not serve can never start again. */
 export async function whyDataLost(node: string, manifests: Manifests): Promise<string | undefined> {
+  // With kubelet stopped, an administrator may be moving the data.
+  if (flagIn(manifests, 'etcd', 'wal-dir') || !(await isActive('kubelet'))) return undefined
   const log = `${dataFolderIn(manifests)}/member/wal`
-  if (!existsSync(log)) return `${log} is missing`
+  // A disk that fails to answer may still have it.
+  if (
+    await stat(log).then(
+      () => false,
+      (error: unknown) => isErrno(error, 'ENOENT'),
+    )
+  )
+    return `${log} is missing`
   if (processOf('etcd') !== undefined) return undefined
   return (await findCorruption(node, manifestPath('etcd'))) && "etcd's log says that it is damaged"
 }

@@ -12,6 +12,7 @@ import {
 } from '../../../core/healing/pool.ts'
 import { type EtcdClient, type EtcdMember, type EtcdStatus, etcdClient } from '../../../kube/etcd/client.ts'
 import { peerUrl } from '../manifests/new-manifests.ts'
+import { memberFile } from '../paths.ts'
 import type { PoolAddress } from '../settings.ts'
 import { generationOf } from './etcd.ts'
 
@@ -21,13 +22,16 @@ const folder = '/holdfast/healing/'
 const recordKey = `${folder}record`
 const reportKey = (host: string): string => `${folder}hosts/${host}`
 
-const reportFormat: Format<HostReport> = jsonFormat(
-  object<HostReport>({
+/** `version` is the field of every format's own version. */
+type StoredReport = Omit<HostReport, 'version'> & { kubernetesVersion?: string | undefined }
+
+const reportFormat: Format<StoredReport> = jsonFormat(
+  object<StoredReport>({
     isStandingBy: boolean,
     unfit: optional(string),
     lostData: optional(string),
     fingerprint: optional(string),
-    version: optional(string),
+    kubernetesVersion: optional(string),
     reaches: listOf(string),
     pause: optional(string),
   }),
@@ -121,7 +125,8 @@ export function poolObserver(self: string, addresses: readonly PoolAddress[]): P
       const { items } = await client.range(folder)
       const hosts = probes.map((host): PoolHost => {
         const { value, modRevision = 0 } = items.find(({ key }) => key === reportKey(host.name)) ?? {}
-        const report = value ? reportFormat.tryParse(value, reportKey(host.name)) : undefined
+        const found = value ? reportFormat.tryParse(value, reportKey(host.name)) : undefined
+        const report = found && { ...found, version: found.kubernetesVersion }
         const isReporting = isRecent(host.name, modRevision) && report !== undefined
         return { name: host.name, member: describeMember(host, list), report, isReporting }
       })
@@ -131,7 +136,7 @@ export function poolObserver(self: string, addresses: readonly PoolAddress[]): P
         hosts,
         doubt:
           generationIn(source) < generation
-            ? 'a recovery has replaced this cluster of etcd'
+            ? `a recovery has replaced this cluster of etcd. If you have restored it yourself, remove ${memberFile} on every host`
             : whyStranger(probes, list),
         record: record?.generation === generation ? record : emptyRecord,
         members: list,
@@ -145,8 +150,8 @@ export function poolObserver(self: string, addresses: readonly PoolAddress[]): P
           ),
       }
     },
-    async report({ client }, report) {
-      const text = reportFormat.write(report)
+    async report({ client }, { version, ...report }) {
+      const text = reportFormat.write({ ...report, kubernetesVersion: version })
       if (text === written.text && performance.now() - written.atMs < reportEveryMs) return
       await client.put(reportKey(self), text)
       written = { text, atMs: performance.now() }
@@ -166,7 +171,7 @@ async function probe(host: Probe): Promise<Probe> {
 export const generationIn = ({ status }: Probe): number => (status ? generationOf(status.revision) : 0)
 
 export const memberOf = (host: PoolAddress, members: readonly EtcdMember[]): EtcdMember | undefined =>
-  members.find(({ peerUrls }) => peerUrls.includes(peerUrl(host)))
+  members.find(({ name, peerUrls }) => peerUrls.includes(peerUrl(host)) || name === host.name)
 
 function describeMember(host: Probe, members: readonly EtcdMember[]): PoolMember | undefined {
   const member = memberOf(host, members)

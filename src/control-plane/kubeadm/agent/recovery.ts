@@ -100,6 +100,12 @@ export async function stopControlPlane(): Promise<void> {
   for (const folder of [paths.stoppedManifests, paths.manifestsFolder])
     for (const pod of masterManifests)
       await moveIfThere(manifestPath(pod, folder), manifestPath(pod, paths.recoveryManifests))
+  // A spare that has begun to join becomes a whole master.
+  if (ownManifests().etcd) {
+    for (const pod of masterManifests.filter((name) => !ownManifests()[name]))
+      await moveIfThere(manifestPath(pod, paths.spareManifests), manifestPath(pod, paths.recoveryManifests))
+    await rm(paths.spareManifests, { recursive: true, force: true })
+  }
   await sleep(gracefulMs)
   await killPods(masterManifests, quietMs)
 }

@@ -4,11 +4,13 @@ import { command } from '../../../agent/command.ts'
 import { writeDurably } from '../../../agent/files.ts'
 import { ownApi } from '../../../agent/node/own-api.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
+import { withoutFounding } from '../manifests/etcd-guard.ts'
 import { dataFolderIn, type Manifests, translateManifest } from '../manifests/static-pod.ts'
 import { relabelNode } from '../observe/nodes.ts'
 import { guardFile, inKubernetes, spareManifests } from '../paths.ts'
 import { guardEtcd } from './etcd-guard.ts'
 import { endControlPlane, keepData, startPods } from './master.ts'
+import { ownPause } from './own-state.ts'
 import { untilApiserverWorks } from './restart.ts'
 import { manifestPath, ownManifests, writeManifest } from './static-pods.ts'
 
@@ -32,9 +34,14 @@ export async function keepSpareManifests({ manifests }: { manifests: Manifests }
   await rename(draft, spareManifests)
 }
 
-/** Ends the control plane of a host whose member was removed. It keeps its keys, its manifests and etcd's old data. */
-export async function standBy(): Promise<void> {
+/**
+ * Ends the control plane of a host whose member was removed. It keeps its keys, its manifests and etcd's old data.
+ * @param observed what the resident agent decided from. This task may have waited behind an operator's, which added a member.
+ */
+export async function standBy(observed?: { etcdManifest: string }): Promise<void> {
   const manifests = ownManifests()
+  if (observed && (observed.etcdManifest !== (manifests.etcd ?? '') || (await ownPause())))
+    throw new Error('an operator has changed this host meanwhile')
   if (masterManifests.every((name) => manifests[name])) await keepSpareManifests({ manifests })
   await rm(guardFile, { force: true })
   await endControlPlane()
@@ -50,14 +57,12 @@ function preparedManifests(): Required<Manifests> {
 
 /** Starts the learner that the leader has added. @param initialCluster all members, as `a=https://10.0.0.1:2380,…` */
 export async function joinEtcd({ initialCluster }: { initialCluster: string }): Promise<void> {
+  // An earlier agent's task has started it.
+  if (ownManifests().etcd) return
   const manifests = preparedManifests()
-  const flags = {
-    'initial-cluster': initialCluster,
-    'initial-cluster-state': 'existing',
-    'force-new-cluster': undefined,
-  }
+  const translation = { addresses: new Map(), flags: { 'initial-cluster': initialCluster } }
   await keepData(dataFolderIn(manifests))
-  await writeManifest('etcd', translateManifest(manifests.etcd, 'etcd', { addresses: new Map(), flags }))
+  await writeManifest('etcd', translateManifest(withoutFounding(manifests.etcd), 'etcd', translation))
 }
 
 /** Completes a master whose member votes. */

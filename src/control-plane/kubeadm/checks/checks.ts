@@ -11,6 +11,7 @@ import { bridgeFilterModule } from '../../../kube/network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
 import { healingOf } from '../../../spec/healing.ts'
+import { mastersAmong } from '../../../spec/master-groups.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { BalancerSpec, ClusterSpec, Declaration } from '../../../spec/types.ts'
 import { hostsZone } from '../../../spec/types.ts'
@@ -150,7 +151,7 @@ const expiring = (nodes: readonly HostNode[]): string[] =>
   )
 
 /** A member that an operator stopped may be silent. */
-function etcdErrors({ etcd, nodes }: ObservedCluster): string[] {
+function etcdErrors({ etcd, nodes, facts }: ObservedCluster): string[] {
   const problems = etcd.members.flatMap((member) => {
     const node = nodes.find(({ memberId }) => memberId === member.id)
     if (node?.stopped?.includes('etcd-main')) return []
@@ -158,7 +159,14 @@ function etcdErrors({ etcd, nodes }: ObservedCluster): string[] {
       return `${node.name} lost its data`
     return memberError(member, etcd) ?? []
   })
-  return [...problems, ...clusterErrors(etcd)]
+  // Healing removes a member before it adds one.
+  const settings = nodes
+    .map(({ name, member }) => member && facts.get(name)?.settings)
+    .find((one) => one?.pool?.length)
+  const wanted = settings ? mastersAmong(clusterIn(settings).spec.hosts ?? []).length : 0
+  const lacking =
+    etcd.members.length < wanted ? [`it has only ${etcd.members.length} of ${wanted} members`] : []
+  return [...problems, ...lacking, ...clusterErrors(etcd)]
 }
 
 /** Only a warning, because the cluster works without them. */
@@ -178,13 +186,7 @@ function agents({ nodes, facts }: ObservedCluster): CheckResult[] {
 function healing({ nodes, facts }: ObservedCluster, { spec }: ClusterSpec): CheckResult[] {
   if (!healingOf(spec)?.isEnabled || !isManaged(nodes)) return []
   const spares = nodes.filter(({ isInPool, member }) => isInPool && !member)
-  const notes = repairsIn(
-    [...facts].map(([machine, { waiting }]) => ({
-      machine,
-      at: '',
-      waiting: (waiting as Record<string, string>) ?? {},
-    })),
-  )
+  const notes = repairsIn([...facts.values()].map(({ waiting = {} }) => ({ at: '', waiting })))
   const problems = [
     ...[...notes].map(([name, note]) => `${name}: ${note}`),
     ...spares.flatMap(({ name, unreachable, hasSpareManifests }) => {

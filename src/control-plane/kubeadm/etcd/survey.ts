@@ -3,6 +3,7 @@ import type { SshHost } from '../../../base/exec/ssh.ts'
 import { majority } from '../../../core/quorum/majority.ts'
 import { decideRecovery, rankCopies } from '../../../core/quorum/recovery.ts'
 import { viewEtcd } from '../../../kube/etcd/view.ts'
+import { hasSpares } from '../../../spec/master-groups.ts'
 import { copyOfBackup, type DataCopy, type DataSurvey, type SurveyQuestion } from '../../control-plane.ts'
 import { provideEtcdutl } from '../steps/start-agents.ts'
 import type { StepContext } from '../steps/step-context.ts'
@@ -46,8 +47,10 @@ export async function surveyHosts(
     voters.length > 0
       ? voters.map(({ name }) => masters.find(({ seat }) => seat === name)?.id ?? name)
       : context.wanted
-  // Without a member list, any spare may have become a master.
-  const silent = (voters.length > 0 ? names : context.masters.map(({ name }) => name))
+  const quorum = statuses.some(({ serves }) => serves)
+  // Without a quorum, the list may be older than a swap. Any two masters or spares may then be a cluster.
+  const isListDoubtful = !quorum && hasSpares(context.cluster.spec.hosts ?? [])
+  const silent = (isListDoubtful ? context.masters.map(({ name }) => name) : names)
     .filter((name) => !gone.includes(name) && !present.some((host) => host.name === name))
     .sort()
   const left = {
@@ -55,7 +58,7 @@ export async function surveyHosts(
     genesis: { uuid, generation: Math.max(1, ...found.map(({ generation }) => generation)), phase: 'formed' },
     voters: names.length,
     answering: voters.filter(({ id }) => statuses.some(({ status }) => status?.memberId === id)).length,
-    quorum: statuses.some(({ serves }) => serves),
+    quorum,
     copies: rankCopies<DataCopy>([...found, ...(await backups(uuid)).map(copyOfBackup)]),
     stopped: survivors.filter(({ isStopped }) => isStopped).map(({ host }) => host.name),
   } as const
@@ -69,7 +72,7 @@ export async function surveyHosts(
     cluster: context.cluster.metadata.name,
     masters: survivors.map(({ host, etcdVersion }) => ({ id: host.name, etcdVersion })),
     etcds: [{ ...left, decision }],
-    rivals: rivalsAmong(names, silent),
+    rivals: isListDoubtful && silent.length >= 2 ? silent : rivalsAmong(names, silent),
     isPlaceholder: survivors.some(({ isPlaceholder }) => isPlaceholder),
     async checkRoom(sizeBytes) {
       await Promise.all(survivors.map(({ host }) => context.agents.run(host, 'check-room', { sizeBytes })))

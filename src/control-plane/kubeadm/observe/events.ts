@@ -11,8 +11,11 @@ import {
   readMachineEvents,
   surplusRecords,
 } from '../../../state/store/events.ts'
+import { repairsIn } from '../../../state/store/heartbeats.ts'
 import { keys } from '../../../state/store/keys.ts'
 import type { StateStore } from '../../../state/store/store.ts'
+import { statusFile } from '../paths.ts'
+import { waitingIn } from './host-facts.ts'
 
 const timeoutMs = 4_000
 
@@ -46,10 +49,18 @@ export async function fetchEvents(
   return [...known].map(([machine, events]) => ({ machine, events }))
 }
 
+/** What the leader's agent says about broken hosts, by host. */
+export async function fetchRepairs(masters: readonly Pick<Host, 'run'>[]): Promise<Map<string, string>> {
+  const texts = await Promise.all(masters.map((host) => read(host, statusFile)))
+  return repairsIn(texts.map((text) => ({ at: '', waiting: waitingIn(text) })))
+}
+
+const read = async (host: Pick<Host, 'run'>, file: string): Promise<string | undefined> =>
+  (await within(timeoutMs, host.run(['cat', file], { timeoutMs })).catch(() => undefined))?.stdout
+
 /** Agents of earlier releases have no such file. */
 async function ask(host: Pick<Host, 'name' | 'run'>): Promise<MachineEvents> {
-  const answer = await within(timeoutMs, host.run(['cat', eventsFile], { timeoutMs })).catch(() => undefined)
-  return { machine: host.name, events: eventsIn(answer?.stdout) }
+  return { machine: host.name, events: eventsIn(await read(host, eventsFile)) }
 }
 
 /** A host that was installed again has lost its earlier events. */

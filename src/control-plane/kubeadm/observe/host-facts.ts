@@ -76,7 +76,7 @@ export interface HostFacts {
   /** Its settings are changing, or their change was interrupted. */
   isConfiguring: boolean
   /** What its agent waits for; undefined if none runs. */
-  waiting?: Record<string, unknown> | undefined
+  waiting?: Record<string, string> | undefined
 }
 
 /** The files in /etc/kubernetes that name the endpoint. */
@@ -141,7 +141,6 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     certificateIn(printed.get('kubelet.conf')) ?? certificateIn(printed.get('kubelet-client-current.pem'))
   const isGuarded = printed.get(paths.guardFile)?.includes(`[ -d ${dataFolderIn(pods)}/member ]`) ?? false
   const [settings, status] = [printed.get(paths.settingsFile), whileActive(paths.agentUnit, paths.statusFile)]
-  const waiting = parseJson(status || '{}')
   const applied = printed.get(paths.fingerprintFile)
   return {
     nodeName: files.includes('kubelet.conf')
@@ -198,8 +197,16 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
       ? fingerprintFormat.parse(applied, `${paths.fingerprintFile} on ${host}`).fingerprint
       : undefined,
     isConfiguring: printed.has('configuring'),
-    waiting: status !== undefined && isObject(waiting) ? waiting : undefined,
+    waiting: status === undefined ? undefined : waitingIn(status),
   }
+}
+
+/** The agent's status file. An agent that has just started has none yet. */
+export function waitingIn(text = ''): Record<string, string> {
+  const found = parseJson(text)
+  return Object.fromEntries(
+    Object.entries(isObject(found) ? found : {}).map(([part, why]) => [part, String(why)]),
+  )
 }
 
 /** @param lines of `ip -o route` and `ip -o address` */
