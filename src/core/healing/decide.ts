@@ -1,3 +1,4 @@
+import { majority } from '../quorum/majority.ts'
 import type { Clock, Clocks } from '../repair/clocks.ts'
 import type { HealingNote } from './leadership.ts'
 import {
@@ -34,8 +35,10 @@ export interface Healing {
   notes: HealingNote[]
 }
 
-/** If this many new members in a row did not last, the next one will not either. */
+/** After this many new members in a row, no further voter is removed. */
 const mostAttempts = 3
+/** A vacancy is still filled then, but only by a host that has been ready for this long. */
+const retryMs = 60 * 60_000
 /** Masters that stay healthy for this long start afresh. */
 const provenMs = 10 * 60_000
 /** The database may be large. */
@@ -68,7 +71,10 @@ function decideMembers(situation: PoolSituation): Healing {
   const voters = hosts.filter(isVoter)
   const down = voters.filter(({ member }) => !member?.serves)
   const pause = whyPaused(situation)
-  if (pause) return { notes: down.flatMap((host) => noteOf(situation, host, { leave: pause })) }
+  if (pause) {
+    const notes = down.flatMap((host) => noteOf(situation, host, { leave: pause }))
+    return { notes: voters.length < masters ? [...notes, lacking(situation, pause)] : notes }
+  }
   const learner = hosts.find((host) => host.member && !isVoter(host))
   if (learner) return decideLearner(situation, learner)
   if (down.length > 0) return decideRemoval(situation, down)
@@ -80,6 +86,9 @@ function decideMembers(situation: PoolSituation): Healing {
 function decideLearner(situation: PoolSituation, host: PoolHost): Healing {
   const { name, member: { id = '', state, serves } = {} } = host
   const notes = [{ host: name, text: 'it is becoming a master' }]
+  // An agent that slept before it added this one did not know that the place was taken.
+  if (situation.hosts.filter(isVoter).length >= situation.masters)
+    return { step: { do: 'remove', host: name, id, why: 'etcd has all its voters' }, notes: [] }
   const limitMs = host.isReporting ? Math.max(learnsWithinMs, situation.afterMs) : situation.afterMs
   if (clockOf(situation, host).countedMs >= limitMs)
     return { step: { do: 'remove', host: name, id, why: 'it did not catch up as a learner' }, notes }
@@ -91,7 +100,7 @@ function decideLearner(situation: PoolSituation, host: PoolHost): Healing {
 type Verdict = { leave?: string; inMs?: number }
 
 /**
- * etcd accepts no learner while a voter is silent, so all of them are removed first. That begins only when a host is
+ * etcd may refuse a learner while a voter is silent, so all of them are removed first. That begins only when a host is
  * ready to join, because until then their return could still save the quorum.
  */
 function decideRemoval(situation: PoolSituation, down: readonly PoolHost[]): Healing {
@@ -108,7 +117,7 @@ function decideRemoval(situation: PoolSituation, down: readonly PoolHost[]): Hea
   if (blocking || !host?.member) return { notes }
   return {
     step: { do: 'remove', host: host.name, id: host.member.id, why: problemOf(host) },
-    record: { ...situation.record, rejoining: hasLostData(host) ? host.name : undefined },
+    record: { ...situation.record, ...(hasLostData(host) && { rejoining: host.name }) },
     notes,
   }
 }
@@ -118,13 +127,19 @@ const hasLostData = (host: PoolHost): boolean => currentReport(host)?.lostData !
 function verdictOn(situation: PoolSituation, host: PoolHost, hasSuccessor: boolean): Verdict {
   const { hosts, self, record, afterMs, isBooting } = situation
   const { brokenMs, countedMs } = clockOf(situation, host)
+  const voters = hosts.filter(isVoter)
+  const serving = voters.filter(({ member }) => member?.serves)
+  // A leader has a quorum, so its agent is wrong about some of the others.
+  if (serving.length < majority(voters.length))
+    return { leave: `the agent of ${self} reaches too few members` }
   if (record.attempts >= mostAttempts) return { leave: exhausted }
   if (hasLostData(host)) return brokenMs < noticeMs ? { inMs: noticeMs - brokenMs } : {}
   if (!hasSuccessor)
     return { leave: spares(situation).length > 0 ? 'no spare is ready' : 'the cluster has no spare' }
   if (isBooting) return { leave: `${self} has just started, so other hosts may still be starting` }
   // Only the leader's own connection may be broken.
-  for (const other of hosts.filter((one) => one.name !== self && isVoter(one) && one.member?.serves)) {
+  if (currentReport(host)?.reaches.includes(host.name)) return { leave: 'its own agent says that it serves' }
+  for (const other of serving.filter(({ name }) => name !== self)) {
     const report = currentReport(other)
     if (!report) return { leave: `the agent of ${other.name} does not confirm that it is down` }
     if (report.reaches.includes(host.name)) return { leave: `${other.name} still reaches it` }
@@ -146,20 +161,29 @@ function noteOf(situation: PoolSituation, host: PoolHost, { leave, inMs }: Verdi
   return [{ host: host.name, text, ...(inMs !== undefined && { inMs }) }]
 }
 
+const lacking = ({ self }: PoolSituation, why: string): HealingNote => ({
+  host: self,
+  text: `etcd lacks a member: ${why}`,
+})
+
+/** It never gives up, because a cluster that lacks a member is weaker than it would be without healing. */
 function decideVacancy(situation: PoolSituation): Healing {
-  const { record, self } = situation
-  const lacking = (why: string): Healing => ({ notes: [{ host: self, text: `etcd lacks a member: ${why}` }] })
-  if (record.attempts >= mostAttempts) return lacking(exhausted)
+  const { record } = situation
   const ready = readySpares(situation)
   const rejoining = spares(situation).find(({ name }) => name === record.rejoining)
   if (rejoining && !ready.includes(rejoining) && clockOf(situation, rejoining).countedMs < rejoinsWithinMs)
     return { notes: [{ host: rejoining.name, text: 'it lost its data, and is about to join again' }] }
-  const rank = (host: PoolHost): number => (host === rejoining ? 0 : host.name === record.lastLearner ? 2 : 1)
-  const [next] = ready.toSorted((one, other) => rank(one) - rank(other))
-  if (!next) return lacking('no spare is ready')
+  const rank = (host: PoolHost): number => (host.name === record.lastLearner ? 2 : host === rejoining ? 0 : 1)
+  const readyMs = (host: PoolHost): number => clockOf(situation, host).healthyMs
+  // Hosts that fail take turns, because each has been ready only since its attempt.
+  const [next] = ready.toSorted((one, other) => rank(one) - rank(other) || readyMs(other) - readyMs(one))
+  if (!next) return { notes: [lacking(situation, 'no spare is ready')] }
+  const inMs = record.attempts >= mostAttempts ? retryMs - readyMs(next) : 0
+  if (inMs > 0)
+    return { notes: [{ ...lacking(situation, `${exhausted}; ${next.name} will be tried`), inMs }] }
   return {
     step: { do: 'add-learner', host: next.name },
-    record: { attempts: record.attempts + 1, lastLearner: next.name },
+    record: { ...record, attempts: record.attempts + 1, lastLearner: next.name },
     notes: [{ host: next.name, text: 'it is becoming a master' }],
   }
 }
