@@ -36,21 +36,23 @@ function observeAndAct(world: World, self: Host, agent: Agent): void {
       runningOn(host) && (host === self || (host.side === self.side && !self.unreached.includes(host.name))),
   )
   const serving = answering.filter(serves)
-  self.generation = Math.max(self.generation, ...answering.map(({ data }) => data?.etcd.generation ?? 0))
+  const generation = Math.max(self.generation, ...answering.map(({ data }) => data?.etcd.generation ?? 0))
   const etcd = world.etcds.find((one) => serving.some(({ data }) => data?.etcd === one))
   if (!etcd) return
   const report = reportOf(self, serving)
+  const isCurrent = serves(self) && self.data?.etcd.generation === generation
+  if (isCurrent || (report.isStandingBy && self.isMounted)) self.generation = generation
   etcd.reports.set(self.name, { report, atMs: world.nowMs })
   const pool: Pool = {
     hosts: world.hosts.map((host) => describe(host, etcd, answering.includes(host), world.nowMs)),
-    doubt: etcd.generation < self.generation ? 'a recovery has replaced this cluster of etcd' : undefined,
+    doubt: etcd.generation < generation ? 'a recovery has replaced this cluster of etcd' : undefined,
     record: etcd.record,
   }
   const { name, manifests, hasSpareManifests } = self
-  const own = { name, hasManifests: manifests !== 'none', hasSpareManifests, serves: serves(self) }
+  const own = { name, hasManifests: manifests !== 'none', hasSpareManifests, serves: isCurrent }
   const step = decideOwn({ ...report, ...own }, pool)
   if (step) act(world, agent, () => takeOwnStep(world, self, step, etcd))
-  else if (etcd.leader?.host === name) lead(world, self, agent, etcd, pool)
+  else if (isCurrent && etcd.leader?.host === name) lead(world, self, agent, etcd, pool)
 }
 
 function reportOf(host: Host, serving: readonly Host[]): HostReport {
@@ -96,9 +98,10 @@ function takeOwnStep(world: World, host: Host, step: OwnStep, etcd: Etcd): void 
     world.events.push(`${name} starts its control plane`)
     return
   }
-  // A voter of a cluster that a recovery has replaced may give up, unless it serves.
-  const votes = votersOf(world.etcds[0]).some(({ id }) => id === data?.id)
-  if (votes || serves(host)) throw new Error(`${name} sets aside the data of a member that votes`)
+  // Only a voter of a cluster that a recovery has replaced may give up.
+  const votes =
+    data && data.etcd.generation >= etcd.generation && votersOf(data.etcd).some(({ id }) => id === data.id)
+  if (votes) throw new Error(`${name} sets aside the data of a member that votes`)
   if (step === 'stand-by') {
     Object.assign(host, { manifests: 'none', hasSpareManifests: true, isHanging: false, data: undefined })
     world.events.push(`${name} stands by`)

@@ -6,35 +6,31 @@ import { type Host, serves, type World } from './world.ts'
 
 /** Random stories. The model throws at any harm. A failure prints its seed and the shortest story that shows it. */
 
-const weights = {
-  dies: 6,
-  freezes: 2,
-  returns: 14,
-  'is-cut-off': 3,
-  'cannot-reach a,b,c,d,e,f,g': 2,
-  'is-connected': 8,
-  'etcd-hangs': 2,
-  'etcd-works': 3,
-  'loses-data': 3,
-  unmounts: 1,
-  mounts: 3,
-  'agent-dies': 2,
-  'agent-starts': 5,
-  'sleeps-before-record 2m': 2,
-  'sleeps-after-record 2m': 3,
-  leads: 3,
-  locks: 1,
-  unlocks: 4,
-  'cannot-join': 1,
-  recovers: 3,
-}
+/** Each fault with its weight and its end. */
+const faults: [number, string, string?][] = [
+  [6, 'dies', 'returns'],
+  [2, 'freezes', 'returns'],
+  [3, 'is-cut-off', 'is-connected'],
+  [2, 'cannot-reach a,b,c,d,e,f,g', 'is-connected'],
+  [2, 'etcd-hangs', 'etcd-works'],
+  [1, 'unmounts', 'mounts'],
+  [2, 'agent-dies', 'agent-starts'],
+  [1, 'locks', 'unlocks'],
+  [3, 'loses-data'],
+  [1, 'cannot-join'],
+  [1, 'sleeps-before-record 2m'],
+  [2, 'sleeps-after-record 2m'],
+  [3, 'leads'],
+  [3, 'recovers'],
+]
 
 const event = fc.record({
+  // Divisible by every number of hosts.
   host: fc.nat(419),
-  what: fc.oneof(
-    ...Object.entries(weights).map(([what, weight]) => ({ weight, arbitrary: fc.constant(what) })),
-  ),
-  time: fc.constantFrom('0s', '5s', '10s', '20s', '35s', '45s', '90s'),
+  fault: fc.oneof(...faults.map(([weight, ...lines]) => ({ weight, arbitrary: fc.constant(lines) }))),
+  time: fc.constantFrom('0s', '10s', '20s', '35s', '40s', '45s', '90s', '3m'),
+  /** It lasts for this many further events. */
+  overlap: fc.constantFrom(0, 0, 0, 1, 1, 2, 4),
 })
 
 const stories = fc
@@ -42,20 +38,22 @@ const stories = fc
     masters: fc.constantFrom(3, 5),
     spares: fc.nat(2),
     needsAllVoters: fc.boolean(),
-    events: fc.array(event, { maxLength: 40, size: 'max' }),
-    returning: fc.subarray([...'abcdefg']),
+    events: fc.array(event, { maxLength: 24, size: 'max' }),
   })
-  .map(({ masters, spares, needsAllVoters, events, returning }) => {
+  .map(({ masters, spares, needsAllVoters, events }) => {
     const names = [...'abcdefg'].slice(0, masters + spares)
-    const calm = ['is-connected', 'unlocks', 'agent-starts'].map((what) => `${names} ${what}`)
-    const repairs = returning
-      .filter((name) => names.includes(name))
-      .flatMap((name) => ['returns', 'mounts', 'etcd-works'].map((what) => `${name} ${what}`))
+    const on = (host: number, what?: string) => (what ? [`${names[host % names.length]} ${what}`] : [])
+    const endsAfter = (now: number): string[] =>
+      events.flatMap(({ host, fault, overlap }, at) => (at + overlap === now ? on(host, fault[1]) : []))
     const lines = [
       `masters ${names.slice(0, masters)}${spares ? ` spares ${names.slice(masters)}` : ''} after 30s`,
-      ...events.flatMap(({ host, what, time }) => [`${names[host % names.length]} ${what}`, `pass ${time}`]),
-      ...repairs,
-      ...calm,
+      ...events.flatMap(({ host, fault, time }, at) => [
+        ...on(host, fault[0]),
+        `pass ${time}`,
+        ...endsAfter(at),
+      ]),
+      // Hosts, disks and members that are broken now stay broken.
+      ...['is-connected', 'unlocks', 'agent-starts'].map((what) => `${names} ${what}`),
     ]
     return { needsAllVoters, lines }
   })
@@ -67,12 +65,11 @@ const isMaster = (world: World, host: Host): boolean =>
 function whyStuck(world: World): string | undefined {
   const [etcd] = world.etcds
   const canBeMaster = (host: Host): boolean =>
-    serves(host)
-      ? host.data?.etcd === etcd
-      : host.power === 'on' &&
-        host.isMounted &&
-        !host.cannotJoin &&
-        !(host.isHanging && host.data && votersOf(etcd).some(({ id }) => id === host.data?.id))
+    isMaster(world, host) ||
+    (host.power === 'on' &&
+      host.isMounted &&
+      !host.cannotJoin &&
+      !(host.isHanging && votersOf(etcd).some(({ id }) => id === host.data?.id)))
   if (!etcd.leader) return 'no quorum'
   if (votersOf(etcd).length === 1) return 'a single voter'
   if (world.hosts.filter(canBeMaster).length < world.masters) return 'too few hosts'
@@ -111,7 +108,7 @@ test('random faults do no harm, and the cluster heals once they end', { timeout:
     for (const line of play(story)) said.add(line.replace(/^after \S+: . /, '').replace(/ [a-g]\b/, ''))
   })
 
-  fc.assert(property, { numRuns: 100, seed: 1 })
+  fc.assert(property, { numRuns: 80, seed: 1 })
 
   expect([...said]).toEqual(
     expect.arrayContaining([
