@@ -117,7 +117,11 @@ function decideRemoval(situation: PoolSituation, down: readonly PoolHost[]): Hea
   if (blocking || !host?.member) return { notes }
   return {
     step: { do: 'remove', host: host.name, id: host.member.id, why: problemOf(host) },
-    record: { ...situation.record, ...(hasLostData(host) && { rejoining: host.name }) },
+    record: {
+      ...situation.record,
+      ...(hasLostData(host) && { rejoining: host.name }),
+      removed: [...new Set([...(situation.record.removed ?? []), host.name])],
+    },
     notes,
   }
 }

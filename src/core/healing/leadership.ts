@@ -7,7 +7,7 @@ export interface Leadership {
   serving: readonly string[]
   /** Those whose members answer any voter, according to its last report. */
   reached: readonly string[]
-  /** Why nothing may be healed now, such as an operator's command. All waits begin again afterwards. */
+  /** Why nothing may be healed now, such as an operator's command. */
   pause: string | undefined
   /** Its host started less than `boot` ago, so the others may still be starting after a power cut. */
   isBooting: boolean

@@ -52,6 +52,8 @@ export interface HealingRecord {
   lastLearner?: string | undefined
   /** The host that lost its data, and is the first choice for the next learner. */
   rejoining?: string | undefined
+  /** The masters that were removed since then. */
+  removed?: string[] | undefined
 }
 
 export const emptyRecord: HealingRecord = { attempts: 0 }
@@ -86,8 +88,8 @@ export function whyNoSpare({ hosts, record }: Pool, host: PoolHost): string | un
   const version = voters.map((one) => currentReport(one)?.version).find(Boolean)
   if (report.version !== version)
     return `it has Kubernetes ${report.version}, and the masters have ${version}. Run \`holdfast update cluster\``
-  // A master that lost its data keeps its own edits.
-  if (host.name === record.rejoining) return undefined
+  // A former master may have edits of its own, and it is better than a vacancy.
+  if (host.name === record.rejoining || record.removed?.includes(host.name)) return undefined
   if (report.fingerprint && voters.some((one) => one.report?.fingerprint === report.fingerprint))
     return undefined
   return "its manifests or files differ from every master's. Run `holdfast update cluster`"
@@ -96,7 +98,7 @@ export function whyNoSpare({ hosts, record }: Pool, host: PoolHost): string | un
 /**
  * The leader's clocks after another observation. They count how long a voter has not served, a learner has not voted,
  * and a spare has not been ready.
- * @param isHeld sets the waits back to zero
+ * @param isHeld stops the waits. They do not begin again, or frequent commands would prevent every swap.
  */
 export function advancePool(clocks: Clocks, pool: Pool, elapsedMs: number, isHeld: boolean): Clocks {
   const advance = (host: PoolHost): Clock => {
@@ -104,7 +106,7 @@ export function advancePool(clocks: Clocks, pool: Pool, elapsedMs: number, isHel
     const isBroken = member ? !isVoter(host) || !member.serves : whyNoSpare(pool, host) !== undefined
     const known = elapsedMs > longestPauseMs ? undefined : clocks.get(name)
     const clock = advanceClock(known, isBroken, `${member?.id} ${isVoter(host)}`, elapsedMs)
-    return isHeld ? { ...clock, countedMs: 0 } : clock
+    return isHeld ? { ...clock, countedMs: Math.min(clock.countedMs, known?.countedMs ?? 0) } : clock
   }
   return new Map(pool.hosts.map((host) => [host.name, advance(host)]))
 }

@@ -83,7 +83,11 @@ export function healer(options: HealingOptions): Healer {
         isUrgent = pool?.hosts.some((host) => host.member && !isVoter(host)) ?? false
         const step = pool && decideOwn({ name, hasManifests, hasSpareManifests, serves, ...report }, pool)
         if (step && !wasBusy) startOwnStep(step, pool)
-        if (pool) await observer.report(pool, report)
+        if (pool)
+          await observer.report(pool, {
+            ...report,
+            unfit: report.unfit ?? (report.isStandingBy ? pool.doubt : undefined),
+          })
         const status = probes.find((one) => one.name === self)?.status
         const isListed = pool?.members.some(({ id }) => id === status?.memberId)
         if (!pool || !isListed || !serves || !status || status.leaderId !== status.memberId) return
@@ -120,7 +124,7 @@ async function takeOwnStep(
   } else if (step === 'join-etcd') {
     const ownName = flagIn(readSpareManifests() ?? {}, 'etcd', 'name') ?? self
     const peers = members.flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name || ownName}=${url}`))
-    await runApart(step, { initialCluster: peers.join(',') })
+    await runApart(step, { initialCluster: peers.join(','), peerUrl: members.find(({ name }) => name === '')?.peerUrls[0] })
   } else {
     await runApart(step, { node: self })
     recordEvent('ApiserverReady', 'this spare is a master now')

@@ -44,6 +44,7 @@ const recordFormat: Format<HealingRecord & { generation: number }> = jsonFormat(
     attempts: number,
     lastLearner: optional(string),
     rejoining: optional(string),
+    removed: optional(listOf(string)),
   }),
 )
 

@@ -32,7 +32,7 @@ import { ignoreNewer } from '../../../state/backups/backup.ts'
 import { backupsInFolder } from '../../../state/backups/folder.ts'
 import { repairDuty } from '../../../state/store/heartbeats.ts'
 import { apiPortIn, quotaIn } from '../manifests/static-pod.ts'
-import { backupsFolder, inKubernetes, manifestPlaces, spareManifests, statusFile } from '../paths.ts'
+import { agentUnit, backupsFolder, inKubernetes, manifestPlaces, spareManifests, statusFile } from '../paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
 import { closeEveryMs, sessionKeeper } from './balancer.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
@@ -121,11 +121,11 @@ function startHealing(settings: AgentSettings, { spec }: ClusterSpec): void {
     () => own.tick().finally(() => show(own.notes())),
     () => sleep(own.pauseMs()),
   )
-  // systemd starts the agent again, with the duties of its new role.
+  // The agent gets the duties of its new role by a restart.
   void repeat('role', 2_000, async () => {
     if (own.isBusy() || presentRole(settings) === role) return
     await sleep(lastEventsMs)
-    if (!own.isBusy()) process.exit(0)
+    if (!own.isBusy()) await command('systemctl', ['try-restart', '--no-block', agentUnit])
   })
 }
 

@@ -144,7 +144,9 @@ async function startMaster(
   if (apiserver) await context.agents.run(host, 'start-pods', { manifests: { 'kube-apiserver': apiserver } })
   await untilReady(context, host)
   const nodes = observed.nodes.map((other) => (other.name === node.name ? asMaster(other) : other))
-  await routeApi(context, { node, host }, observed, apiRoute(asMaster(node), nodes, context.wanted))
+  // A spare already runs keepalived. A worker gets it in a later step, together with the other masters' new peers.
+  const balancer = node.isInPool && node.gateway ? context.cluster.spec.balancer : undefined
+  await routeApi(context, { node, host }, observed, apiRoute(asMaster(node), nodes, context.wanted, balancer))
   await restartKubelet(context, { node, host })
   await context.agents.run(host, 'start-pods', { manifests: controllers })
   const api = await context.api()

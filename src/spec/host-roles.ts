@@ -1,0 +1,14 @@
+import type { HostSpec, Role } from './types.ts'
+
+/** Those that are declared as masters. */
+export const mastersAmong = (hosts: readonly HostSpec[]): HostSpec[] =>
+  hosts.filter(({ role }) => role === 'master')
+
+/** The masters and the spares. etcd's member list says which of them are masters now. */
+export const poolAmong = (hosts: readonly HostSpec[]): HostSpec[] =>
+  hosts.filter(({ role }) => role !== 'node')
+
+export const hasSpares = (hosts: readonly HostSpec[]): boolean => hosts.some(({ role }) => role === 'spare')
+
+/** A spare is a worker until it replaces a master. */
+export const roleOf = ({ role }: Pick<HostSpec, 'role'>): Role => (role === 'master' ? 'master' : 'node')
