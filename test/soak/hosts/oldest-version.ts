@@ -78,7 +78,7 @@ export async function installOldest(
   for (const one of hosts) {
     for (const name of ['kubeadm', 'kubelet', 'kubectl'])
       await one.host.upload(join(programs, name), `/usr/bin/${name}`, { mode: 0o755 })
-    for (const { path } of listTree(scratch)) {
+    for (const { path } of listTree(scratch).filter((file) => file.path.endsWith('.tar'))) {
       await one.host.upload(join(scratch, path), '/root/image.tar')
       await sh(one, 'ctr --namespace=k8s.io images import --local /root/image.tar')
     }
