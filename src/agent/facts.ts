@@ -1,5 +1,6 @@
 import { access } from 'node:fs/promises'
 import { totalmem } from 'node:os'
+import { succeeds } from '../base/errors.ts'
 import { controlPlaneTaint } from '../kube/api/master-taint.ts'
 import type { MasterFacts } from '../kube/config/kubeadm-config.ts'
 import { reservedResources } from '../kube/config/machine-limits.ts'
@@ -25,12 +26,7 @@ export async function nodeFacts(context: AgentContext): Promise<MasterFacts> {
   const { nodeLabels, taints } = identity.settings
   const keepsPodsAway = identity.role === 'master' && (await declaredWorkers(context)) > 0
   const [unified, resolved, isContainer = false] = await Promise.all(
-    ['/sys/fs/cgroup/cgroup.controllers', resolvedConf, containerMark].map((path) =>
-      access(path).then(
-        () => true,
-        () => false,
-      ),
-    ),
+    ['/sys/fs/cgroup/cgroup.controllers', resolvedConf, containerMark].map((path) => succeeds(access(path))),
   )
   const reserve = isContainer ? '' : reservedResources(totalmem())['kube-reserved']
   return {

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, messageOf } from '../base/errors.ts'
+import { hasCode, messageOf } from '../base/errors.ts'
 import { criSocket, kubeletFlags } from '../kube/config/kubeadm-config.ts'
 import { keys } from '../state/store/keys.ts'
 import { trustAuthorities } from './certificates/authorities.ts'
@@ -40,7 +40,7 @@ export async function runWorker(context: AgentContext): Promise<void> {
     } catch (error) {
       context.reportWaiting('join', messageOf(error))
       // Polling for a token is cheap; running kubeadm is not.
-      const lacksToken = error instanceof HoldfastError && error.code === 'join-token-missing'
+      const lacksToken = hasCode(error, 'join-token-missing')
       pauseMs = lacksToken ? retryMs : Math.min(2 * pauseMs, longestPauseMs)
       await sleep(pauseMs)
     }

@@ -1,6 +1,6 @@
-import { createHash } from 'node:crypto'
 import { mkdir } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
+import { sha256Of } from '../base/digest.ts'
 import { HoldfastError, messageOf } from '../base/errors.ts'
 import { writeDurably } from '../base/system/files.ts'
 import { sha256OfFile } from './manifest.ts'
@@ -39,7 +39,7 @@ export async function bundleAgent(entry: string, cache: string): Promise<{ path:
     })
   }
   if (!content) throw new HoldfastError('agent-not-bundled', `Bundling ${entry} produced no output.`)
-  const sha256 = createHash('sha256').update(content).digest('hex')
+  const sha256 = sha256Of(content)
   const dir = join(cache, 'agent')
   const path = join(dir, `${sha256}.cjs`)
   const present = await sha256OfFile(path).catch(() => undefined)

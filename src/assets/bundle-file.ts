@@ -1,20 +1,23 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createReadStream, createWriteStream } from 'node:fs'
-import { mkdtemp, rename, rm } from 'node:fs/promises'
+import { rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { constants, createZstdCompress, createZstdDecompress } from 'node:zlib'
 import { z } from 'zod'
+import { sha256Of } from '../base/digest.ts'
 import { HoldfastError, isErrno, messageOf } from '../base/errors.ts'
+import type { Progress } from '../base/events.ts'
 import { sha256OfStream } from '../base/exec/local.ts'
 import { refuseNewer, rethrowTooNew } from '../base/format.ts'
+import { withTemporaryFolder } from '../base/system/files.ts'
 import { type Architecture, architecture, nodeArch } from './architecture.ts'
 import type { Asset, AssetId } from './cache.ts'
 import { syncFileSystem } from './command.ts'
-import { describeTree, formatManifest, sha256OfFile, sha256OfText } from './manifest.ts'
+import { describeTree, formatManifest, sha256OfFile } from './manifest.ts'
 import { fileEntry, readTarIndex, type TarPlace, textEntry, writeTar } from './tar.ts'
 
 /** A file made by `writeBundle`, opened for reading. */
@@ -58,11 +61,10 @@ export async function writeBundle(
   file: string,
   kubernetesVersion: string,
   assets: readonly Asset[],
-  progress: (detail: string) => void,
+  progress: Progress,
   arch: Architecture = architecture(),
 ): Promise<Bundle> {
-  const work = await mkdtemp(join(dirname(file), '.holdfast-bundle-'))
-  try {
+  await withTemporaryFolder(join(dirname(file), '.holdfast-bundle-'), async (work) => {
     const bundled: BundledAsset[] = []
     for (const asset of assets) {
       progress(`packing ${asset.name} ${asset.version}`)
@@ -83,9 +85,7 @@ export async function writeBundle(
     await (await openBundle(whole, arch)).verify()
     await syncFileSystem(whole)
     await rename(whole, file)
-  } finally {
-    await rm(work, { recursive: true, force: true })
-  }
+  })
   return openBundle(file, arch)
 }
 
@@ -136,7 +136,7 @@ export async function openBundle(file: string, arch: Architecture = architecture
         throw damaged(file, `${archiveName(asset)}: ${messageOf(error)}`)
       }
       const manifest = formatManifest(await describeTree(dir))
-      if (sha256OfText(manifest) !== asset.sha256) throw damaged(file, `the files of ${asset.name} differ`)
+      if (sha256Of(manifest) !== asset.sha256) throw damaged(file, `the files of ${asset.name} differ`)
       return true
     },
     verify: async () => {

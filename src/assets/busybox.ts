@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { HoldfastError } from '../base/errors.ts'
+import { hasCode } from '../base/errors.ts'
 import { type Architecture, architecture } from './architecture.ts'
 import type { Asset } from './cache.ts'
 import { programRoot, programsRecipe } from './debian/programs.ts'
@@ -39,7 +39,7 @@ export async function obtainBusybox(context: AssetContext): Promise<Asset | unde
   try {
     return await obtain(busyboxRecipe(), context)
   } catch (error) {
-    if (!(error instanceof HoldfastError) || error.code !== 'download-failed') throw error
+    if (!hasCode(error, 'download-failed')) throw error
     context.report({
       type: 'warning',
       message: `There is no image for the demo's application: ${error.message}`,

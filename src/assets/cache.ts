@@ -2,9 +2,10 @@ import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { sha256Of } from '../base/digest.ts'
 import { isErrno } from '../base/errors.ts'
 import { syncFileSystem } from './command.ts'
-import { describeTree, formatManifest, sha256OfText } from './manifest.ts'
+import { describeTree, formatManifest } from './manifest.ts'
 
 /** Where an asset came from when it was added to the cache. */
 export type AssetSource = 'bundle' | 'official' | 'built'
@@ -67,7 +68,7 @@ export async function publishAsset(
       ...wanted,
       source,
       bytes: entries.reduce((sum, entry) => sum + Math.max(entry.size, 0), 0),
-      sha256: sha256OfText(manifest),
+      sha256: sha256Of(manifest),
     }
     await writeFile(join(building, 'manifest'), manifest)
     await writeFile(join(building, 'stamp.json'), `${JSON.stringify(asset, undefined, 1)}\n`)

@@ -19,7 +19,7 @@ export interface CommandOptions {
   /** The program continues when this process ends. For work that must not stop halfway. */
   outlives?: boolean
   /** Stops the program and its children. */
-  stop?: AbortSignal | undefined
+  stop?: AbortSignal
   /** How long a stopped program may take to clean up before it is killed. Default 5,000. */
   killAfterMs?: number
   /** Called with each line of standard output and standard error. */
@@ -77,7 +77,7 @@ export async function runCommand(
   const remedy = remedyFor(message, options)
   throw new HoldfastError(missing ? 'asset-command-missing' : 'asset-command-failed', message, {
     cause: result,
-    ...(remedy ? { remedy } : {}),
+    remedy,
   })
 }
 

@@ -4,6 +4,7 @@ import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { pinnedImage } from '../base/constants.ts'
 import { HoldfastError } from '../base/errors.ts'
 import { retry } from '../base/until.ts'
 import { runCommand } from './command.ts'
@@ -60,7 +61,7 @@ export async function prepareTemplate(
     }
     for (const name of (await ctr('images', 'list', '--quiet')).split('\n').filter(Boolean)) {
       // Pinned, so that kubelet never removes an image that cannot be pulled again.
-      await ctr('images', 'label', name, 'io.cri-containerd.image=managed', 'io.cri-containerd.pinned=pinned')
+      await ctr('images', 'label', name, 'io.cri-containerd.image=managed', pinnedImage)
     }
   } finally {
     await end(child)

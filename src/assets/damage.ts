@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import { readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { sha256Of } from '../base/digest.ts'
 import { isErrno } from '../base/errors.ts'
 import type { Asset } from './cache.ts'
-import { listTree, parseManifest, sha256OfEntry, sha256OfText, type TreeEntry } from './manifest.ts'
+import { listTree, parseManifest, sha256OfEntry, type TreeEntry } from './manifest.ts'
 
 export interface VerifyOptions {
   /** Read every file, not only those that changed since the last check. */
@@ -56,7 +57,7 @@ async function compare(
 ): Promise<string | undefined> {
   const file = join(dirname(asset.dir), 'manifest')
   const text = await readFile(file, 'utf8').catch(() => '')
-  if (sha256OfText(text) !== asset.sha256) return `${file} was changed.`
+  if (sha256Of(text) !== asset.sha256) return `${file} was changed.`
   const wanted = new Map(parseManifest(text).map((entry) => [entry.path, entry.sha256]))
   for (const entry of changed) {
     if (wanted.get(entry.path) !== (await sha256OfEntry(asset.dir, entry)))

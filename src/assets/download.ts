@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto'
 import { createWriteStream } from 'node:fs'
 import { rename, rm, stat } from 'node:fs/promises'
 import http, { type IncomingMessage } from 'node:http'
@@ -6,7 +5,9 @@ import https from 'node:https'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { getCACertificates } from 'node:tls'
-import { HoldfastError, isErrno, messageOf } from '../base/errors.ts'
+import { sha256Of } from '../base/digest.ts'
+import { HoldfastError, hasCode, isErrno, messageOf } from '../base/errors.ts'
+import type { Progress } from '../base/events.ts'
 import { sendRequest } from '../base/system/http.ts'
 import { proxySettings, withoutPasswords } from '../base/system/proxy.ts'
 import { formatIpv4, tryRange } from '../spec/cidr.ts'
@@ -16,11 +17,11 @@ import { connectionRemedy, takeBundle } from './remedies.ts'
 export interface DownloadOptions {
   /** HTTP_PROXY, HTTPS_PROXY and NO_PROXY are used, in upper or lower case. */
   env: NodeJS.ProcessEnv
-  progress?: (detail: string) => void
+  progress?: Progress
   /** Default: 3 if there is no connection, and about a minute's worth after temporary errors. */
   attempts?: number
   /** Stops the download; the part already received is kept. */
-  stop?: AbortSignal | undefined
+  stop?: AbortSignal
 }
 
 const redirectLimit = 5
@@ -72,7 +73,7 @@ export const downloadText = async (url: string, options: DownloadOptions): Promi
 /** Downloads into memory and checks the SHA-256. Throws `checksum-mismatch` or `download-failed`. */
 export async function downloadBytes(url: string, sha256: string, options: DownloadOptions): Promise<Buffer> {
   const bytes = await intoMemory(url, options, memoryLimitBytes)
-  const received = createHash('sha256').update(bytes).digest('hex')
+  const received = sha256Of(bytes)
   if (received !== sha256) throw mismatch(url, received, sha256)
   return bytes
 }
@@ -229,7 +230,7 @@ function statusError({ statusCode = 0, headers }: IncomingMessage): Error {
 
 /** How long to wait after this failed attempt, counted from 1. undefined if it was the last one. Pure. */
 function pauseAfter(error: unknown, attempt: number): number | undefined {
-  if (error instanceof HoldfastError && error.code === 'download-refused') return undefined
+  if (hasCode(error, 'download-refused')) return undefined
   if (!(error instanceof TemporaryError)) return connectPausesMs[attempt - 1]
   const pauseMs = temporaryPausesMs[attempt - 1]
   return pauseMs && Math.min(error.retryAfterMs ?? pauseMs, longestPauseMs)

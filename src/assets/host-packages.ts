@@ -2,8 +2,8 @@ import { existsSync } from 'node:fs'
 import { access, constants, mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, isAbsolute, join } from 'node:path'
-import { HoldfastError } from '../base/errors.ts'
-import { asStep, type Report } from '../base/events.ts'
+import { HoldfastError, succeeds } from '../base/errors.ts'
+import { asStep, type Progress, type Report } from '../base/events.ts'
 import { hostLockFile, withHostLock } from '../base/system/host-lock.ts'
 import { runCommand } from './command.ts'
 import { debianEnvironment } from './debian/sources.ts'
@@ -72,14 +72,7 @@ export async function missingPackages(
 async function isThere(tool: string, dirs: readonly string[]): Promise<boolean> {
   const candidates = isAbsolute(tool) ? [tool] : dirs.map((dir) => join(dir, tool))
   const mode = isAbsolute(tool) ? constants.R_OK : constants.X_OK
-  const found = await Promise.all(
-    candidates.map((file) =>
-      access(file, mode).then(
-        () => true,
-        () => false,
-      ),
-    ),
-  )
+  const found = await Promise.all(candidates.map((file) => succeeds(access(file, mode))))
   return found.includes(true)
 }
 
@@ -90,7 +83,7 @@ export const hasApt = async (env: NodeJS.ProcessEnv = process.env): Promise<bool
 export interface InstallOptions {
   readonly report: Report
   /** Stops before the next step starts. */
-  readonly stop?: AbortSignal | undefined
+  readonly stop?: AbortSignal
   readonly wanted?: readonly HostPackage[]
   readonly env?: NodeJS.ProcessEnv
   readonly lock?: string
@@ -134,7 +127,7 @@ async function installWithApt(
   packages: readonly string[],
   report: Report,
   env: NodeJS.ProcessEnv,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<void> {
   // On Ubuntu, needrestart would restart the host's services without asking.
   const quiet = { ...debianEnvironment(env), DEBIAN_FRONTEND: 'noninteractive', NEEDRESTART_SUSPEND: '1' }
@@ -189,7 +182,7 @@ async function install(
   packages: readonly string[],
   words: readonly string[],
   env: NodeJS.ProcessEnv,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<void> {
   progress('installing')
   const folder = await mkdtemp(join(tmpdir(), 'holdfast-apt-'))

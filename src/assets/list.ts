@@ -82,7 +82,7 @@ async function observeAssets({
   const observe = async (recipe: Recipe): Promise<Asset | undefined> => {
     const id = assetId(recipe)
     const asset = await readAsset(cache, id)
-    observed.push({ name: id.name, version: id.version, recipe, ...(asset ? { asset } : {}) })
+    observed.push({ name: id.name, version: id.version, recipe, asset })
     return asset
   }
   const absent = (name: string): undefined => void observed.push({ name, version: versions.kubernetes })

@@ -1,5 +1,6 @@
-import { chmod, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, readdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { withTemporaryFolder } from '../base/system/files.ts'
 import { withoutPasswords } from '../base/system/proxy.ts'
 import { runCommand } from './command.ts'
 import { outdatedDays } from './debian/programs.ts'
@@ -94,8 +95,7 @@ async function withAptFiles(
   env: NodeJS.ProcessEnv,
   action: (keys: string, sources: string) => Promise<unknown>,
 ): Promise<void> {
-  const folder = await mkdtemp('/tmp/holdfast-apt-')
-  try {
+  await withTemporaryFolder('/tmp/holdfast-apt-', async (folder) => {
     const [keys, sources] = [join(folder, 'keys'), join(folder, 'sources.list')]
     await mkdir(keys)
     // Older versions of mmdebstrap cannot read armored keys.
@@ -105,9 +105,7 @@ async function withAptFiles(
     await writeFile(sources, sourcesList(env), { mode: 0o600 })
     await Promise.all([chmod(folder, 0o755), chmod(keys, 0o755), chmod(join(keys, 'debian.gpg'), 0o644)])
     await action(keys, sources)
-  } finally {
-    await rm(folder, { recursive: true, force: true })
-  }
+  })
 }
 
 /**

@@ -1,6 +1,6 @@
-import { hash } from 'node:crypto'
 import { createReadStream, lstatSync, readdirSync, readFileSync, readlinkSync, type Stats } from 'node:fs'
 import { join } from 'node:path'
+import { sha256Of } from '../base/digest.ts'
 import { sha256OfStream } from '../base/exec/local.ts'
 
 /** One file of an asset. Symbolic links have their target instead of a size. */
@@ -24,13 +24,11 @@ const smallFileBytes = 1 << 20
 export const sha256OfFile = (file: string): Promise<string> =>
   sha256OfStream(createReadStream(file, { highWaterMark: 1 << 20 }))
 
-export const sha256OfText = (text: string): string => hash('sha256', text)
-
 /** SHA-256 of a file's content or of a link's target. */
 export async function sha256OfEntry(dir: string, { path, stats }: TreeEntry): Promise<string> {
   const absolute = join(dir, path)
-  if (stats.isSymbolicLink()) return sha256OfText(readlinkSync(absolute))
-  return stats.size > smallFileBytes ? sha256OfFile(absolute) : hash('sha256', readFileSync(absolute))
+  if (stats.isSymbolicLink()) return sha256Of(readlinkSync(absolute))
+  return stats.size > smallFileBytes ? sha256OfFile(absolute) : sha256Of(readFileSync(absolute))
 }
 
 /** Returns every regular file and symbolic link below `dir`, sorted by path. Does not follow links. */

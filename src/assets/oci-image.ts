@@ -1,9 +1,9 @@
 import { createWriteStream } from 'node:fs'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import { sha256Of } from '../base/digest.ts'
 import { sha256OfStream } from '../base/exec/local.ts'
 import type { Architecture } from './architecture.ts'
-import { sha256OfText } from './manifest.ts'
 import { type TarEntry, tarSize, textEntry, writeTar } from './tar.ts'
 
 /** An image with one layer. */
@@ -66,7 +66,7 @@ export async function writeImage(image: ImageContent, file: string): Promise<voi
       },
     ],
   })
-  const blob = (content: string) => textEntry(`blobs/sha256/${sha256OfText(content)}`, content)
+  const blob = (content: string) => textEntry(`blobs/sha256/${sha256Of(content)}`, content)
   const members: TarEntry[] = [
     textEntry('oci-layout', '{"imageLayoutVersion":"1.0.0"}'),
     textEntry('index.json', index),
@@ -86,6 +86,6 @@ export async function writeImage(image: ImageContent, file: string): Promise<voi
 
 const descriptor = (mediaType: string, content: string) => ({
   mediaType,
-  digest: `sha256:${sha256OfText(content)}`,
+  digest: `sha256:${sha256Of(content)}`,
   size: Buffer.byteLength(content),
 })

@@ -1,8 +1,9 @@
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { kubernetes } from '../base/constants.ts'
-import { HoldfastError, messageOf } from '../base/errors.ts'
-import { asStep, type Report } from '../base/events.ts'
+import { sha256Of } from '../base/digest.ts'
+import { HoldfastError, hasCode, messageOf } from '../base/errors.ts'
+import { asStep, type Progress, type Report } from '../base/events.ts'
 import { withHostLock } from '../base/system/host-lock.ts'
 import { type Architecture, architecture, nodeArch } from './architecture.ts'
 import type { BuildCost, BuildEstimate } from './build-estimate.ts'
@@ -11,7 +12,6 @@ import { type Asset, type AssetId, type AssetSource, publishAsset, readAsset } f
 import { findDamage, rememberVerified } from './damage.ts'
 import { isTemporary } from './download.ts'
 import { type HostPackage, installMissing } from './host-packages.ts'
-import { sha256OfText } from './manifest.ts'
 import { fetchRelease, type OfficialSites, type Release, type SiteState } from './official.ts'
 import { connectionRemedy, takeBundle } from './remedies.ts'
 
@@ -48,11 +48,11 @@ export interface Recipe {
 /** What a recipe can use while it runs. */
 export interface BuildContext {
   readonly env: NodeJS.ProcessEnv
-  readonly progress: (detail: string) => void
+  readonly progress: Progress
   /** The time that all builds still need once this one has compiled so many packages, in words. */
   readonly timeLeft?: (packages: number) => string
   /** Stops long operations. */
-  readonly stop?: AbortSignal | undefined
+  readonly stop?: AbortSignal
 }
 
 export interface AssetContext {
@@ -61,7 +61,7 @@ export interface AssetContext {
   readonly env: NodeJS.ProcessEnv
   readonly bundle?: Bundle
   /** Stops before the next asset and discards the one being made. */
-  readonly stop?: AbortSignal | undefined
+  readonly stop?: AbortSignal
   /**
    * Check every file in the cache, not only those that changed since the last check, and make outdated assets again.
    */
@@ -80,7 +80,7 @@ export const assetId = ({
 }: Recipe): AssetId => ({
   name,
   version,
-  key: sha256OfText(JSON.stringify([name, version, nodeArch(arch), ...ingredients])).slice(0, 12),
+  key: sha256Of(JSON.stringify([name, version, nodeArch(arch), ...ingredients])).slice(0, 12),
 })
 
 /**
@@ -166,7 +166,7 @@ async function make(
   id: AssetId,
   dir: string,
   context: AssetContext,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<AssetSource> {
   if (context.bundle && !recipe.derived) {
     progress('reading the bundle')
@@ -185,7 +185,7 @@ async function make(
     report({ type: 'warning', message })
   }
   if (recipe.tools) await installMissing({ report, stop, env, wanted: recipe.tools })
-  await recipe.build(dir, { env, progress, stop, ...(estimate ? { timeLeft: estimate(recipe) } : {}) })
+  await recipe.build(dir, { env, progress, stop, timeLeft: estimate?.(recipe) })
   return 'built'
 }
 
@@ -203,7 +203,7 @@ async function download(
   { release }: Recipe,
   dir: string,
   { env, stop, cache, sites }: AssetContext,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<Failure | undefined> {
   if (!release) return {}
   progress('connecting')
@@ -215,8 +215,7 @@ async function download(
     await fetchRelease(release, site.base, dir, { downloads: join(cache, 'downloads'), env, progress, stop })
     return undefined
   } catch (error) {
-    if (!(error instanceof HoldfastError) || error.code !== 'download-failed' || isTemporary(error))
-      throw error
+    if (!hasCode(error, 'download-failed') || isTemporary(error)) throw error
     stop?.throwIfAborted()
     for (const name of await readdir(dir)) await rm(join(dir, name), { recursive: true })
     const { message } = error
@@ -240,10 +239,7 @@ const leastIntervalMs = 500
  * Runs `action` with a progress callback that it can call as often as it likes. The latest message is forwarded at
  * most twice a second, and repeated every second with the elapsed time.
  */
-async function paceProgress<T>(
-  detail: (text: string) => void,
-  action: (progress: (text: string) => void) => Promise<T>,
-): Promise<T> {
+async function paceProgress<T>(detail: Progress, action: (progress: Progress) => Promise<T>): Promise<T> {
   const started = Date.now()
   let latest = ''
   let reportedAt = 0

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { HoldfastError, messageOf } from '../base/errors.ts'
+import { hasCode, messageOf } from '../base/errors.ts'
 import { type Report, withoutRepeats } from '../base/events.ts'
 import { type Architecture, architecture } from './architecture.ts'
 import { buildEstimate } from './build-estimate.ts'
@@ -158,7 +158,7 @@ export async function assetContext(
     stop,
     env,
     verify,
-    ...(bundle ? { bundle } : {}),
+    bundle,
     sites: async (needed) => {
       // Most clusters have no charts, so Helm's site is not among those that are tried together.
       if (needed === 'helm')
@@ -227,7 +227,7 @@ async function obtainIfBuilt(
     return await obtain(recipe, context)
   } catch (error) {
     const unbuilt = ['asset-command-missing', 'asset-command-failed']
-    if (!(error instanceof HoldfastError) || !unbuilt.includes(error.code)) throw error
+    if (!hasCode(error, ...unbuilt)) throw error
     context.report({ type: 'warning', message: `${otherwise}: ${messageOf(error)}` })
     return undefined
   }

@@ -1,6 +1,6 @@
-import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { withTemporaryFolder } from '../base/system/files.ts'
 import { type Architecture, isNative, triplet } from './architecture.ts'
 import { readFrom } from './debian/deb.ts'
 import { unpackPackages, writeFiles } from './debian/programs.ts'
@@ -39,13 +39,10 @@ export function runcRecipe({ runc: version, architecture: arch }: ComponentVersi
     tools: [compilerFor(arch)],
     cost: { processorSeconds: 45, packages: 250 },
     build: async (dir, context) => {
-      const sysroot = await mkdtemp(join(tmpdir(), 'holdfast-sysroot-'))
-      try {
+      await withTemporaryFolder(join(tmpdir(), 'holdfast-sysroot-'), async (sysroot) => {
         await fillSysroot(sysroot, arch, context)
         await goBuild(build, dir, { ...context, env: { ...context.env, ...cgoSettings(sysroot, arch) } })
-      } finally {
-        await rm(sysroot, { recursive: true, force: true })
-      }
+      })
     },
   }
 }

@@ -49,13 +49,29 @@ export class InvalidInputError extends HoldfastError {
   readonly problems: Problem[]
 
   constructor(message: string, problems: Problem[], remedy?: string) {
-    super('invalid-input', message, { exitCode: 2, ...(remedy ? { remedy } : {}) })
+    super('invalid-input', message, { exitCode: 2, remedy })
     this.problems = problems
   }
 }
 
 export const isErrno = (error: unknown, ...codes: string[]): boolean =>
   error instanceof Error && 'code' in error && codes.includes(String(error.code))
+
+export const hasCode = (error: unknown, ...codes: string[]): error is HoldfastError =>
+  error instanceof HoldfastError && codes.includes(error.code)
+
+export const succeeds = (work: Promise<unknown>): Promise<boolean> =>
+  work.then(
+    () => true,
+    () => false,
+  )
+
+/** For `catch`: these errors become `undefined`, and all others are thrown again. */
+export const ignoreErrno =
+  (...codes: string[]) =>
+  (error: unknown): undefined => {
+    if (!isErrno(error, ...codes)) throw error
+  }
 
 /** The message of anything that was thrown. */
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error))

@@ -1,3 +1,5 @@
+import { messageOf } from './errors.ts'
+
 /**
  * Libraries never print. They report events to a callback, which the command line shows and the journal records.
  */
@@ -11,6 +13,9 @@ export type ProgressEvent =
   | { type: 'warning'; message: string }
 
 export type Report = (event: ProgressEvent) => void
+
+/** Tells what a running step waits for, or how far it is. */
+export type Progress = (detail: string) => void
 
 export const silent: Report = () => {}
 
@@ -32,7 +37,7 @@ export async function asStep<T>(
   report: Report,
   id: string,
   title: string,
-  action: (progress: (detail: string) => void) => Promise<T>,
+  action: (progress: Progress) => Promise<T>,
 ): Promise<T> {
   report({ type: 'step-started', id, title })
   try {
@@ -40,7 +45,7 @@ export async function asStep<T>(
     report({ type: 'step-finished', id })
     return result
   } catch (error) {
-    report({ type: 'step-failed', id, error: error instanceof Error ? error.message : String(error) })
+    report({ type: 'step-failed', id, error: messageOf(error) })
     throw error
   }
 }

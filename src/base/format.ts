@@ -1,5 +1,6 @@
-import { HoldfastError } from './errors.ts'
-import { isObject, type Shape, ShapeError } from './shape.ts'
+import { HoldfastError, hasCode } from './errors.ts'
+import type { Struct } from './shape.ts'
+import { isObject, type Shape, ShapeError, struct } from './shape.ts'
 
 /** A newer release wrote this. It is not damaged, and nothing may change it or act on it. */
 export class FormatTooNewError extends HoldfastError {
@@ -12,8 +13,7 @@ export class FormatTooNewError extends HoldfastError {
 }
 
 /** Also recognizes the error after it has come from another process. */
-export const isTooNew = (error: unknown): error is HoldfastError =>
-  error instanceof HoldfastError && error.code === 'format-too-new'
+export const isTooNew = (error: unknown): error is HoldfastError => hasCode(error, 'format-too-new')
 
 /** For `catch`, where every other failure is harmless or is reported elsewhere. */
 export function rethrowTooNew(error: unknown): undefined {
@@ -64,6 +64,12 @@ export function jsonFormat<T extends object>(shape: Shape<T>, version = 1): Form
     write: (value, indent) => JSON.stringify({ version, ...value }, undefined, indent),
   }
 }
+
+/** A format whose type, `RecordOf<typeof format>`, is derived from its fields. */
+export const structFormat = <T>(fields: Parameters<typeof struct<T>>[0]): Format<Struct<T> & object> =>
+  jsonFormat(struct(fields) as Shape<Struct<T> & object>)
+
+export type RecordOf<F> = F extends Format<infer T> ? T : never
 
 /** @throws HoldfastError `record-broken` */
 export function checked<T>(shape: Shape<T>, value: unknown, where: string): T {

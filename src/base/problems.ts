@@ -1,10 +1,10 @@
 import type { Problem } from './errors.ts'
 
-export const error = (path: string, message: string, remedy: string): Problem => ({
+export const error = (path: string, message: string, remedy?: string): Problem => ({
   severity: 'error',
   path,
   message,
-  remedy,
+  ...(remedy === undefined ? {} : { remedy }),
 })
 
 /** A problem that keeps a declaration from being deployed, but not from being stored. */

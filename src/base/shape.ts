@@ -62,6 +62,15 @@ export type Fields<T> = { [Name in keyof Required<T>]: Shape<T[Name]> }
  */
 export const object = <T>(fields: Fields<T>): Shape<T> => objectWith(fields)
 
+/** A field whose shape accepts `undefined` is optional. */
+export type Struct<T> = {
+  [Name in keyof T as undefined extends T[Name] ? never : Name]: T[Name]
+} & Partial<T>
+
+/** The same, but the type is derived from the fields. */
+export const struct = <T>(fields: { [Name in keyof T]: Shape<T[Name]> }): Shape<Struct<T>> =>
+  objectWith(fields as Partial<Fields<Struct<T>>>)
+
 /** The same for large documents that the command line has validated: only the given fields are checked. */
 export const objectWith =
   <T>(fields: Partial<Fields<T>>): Shape<T> =>

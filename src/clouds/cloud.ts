@@ -21,7 +21,7 @@ export interface OperatorContext {
   readonly stop: AbortSignal
   /** Trust SSH hosts that are connected to for the first time. */
   readonly acceptNewHostKeys: boolean
-  readonly probes?: Probes | undefined
+  readonly probes?: Probes
 }
 
 /** Facts about this computer that tests can replace. A cloud may add more. */

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError } from '../base/errors.ts'
+import { type HoldfastError, hasCode } from '../base/errors.ts'
 import type { Host } from '../base/exec/host.ts'
 import type { SshHost } from '../base/exec/ssh.ts'
 import { sshHost } from '../base/exec/ssh.ts'
@@ -26,11 +26,10 @@ export function connectTo({ name, role: _, ...target }: HostSpec, options: SshOp
 interface Silence {
   error: HoldfastError
   /** Set while a new connection is attempted. Resolves with that attempt, or when callers have waited long enough. */
-  attempt?: Promise<unknown> | undefined
+  attempt?: Promise<unknown>
 }
 
-const isUnreachable = (error: unknown): error is HoldfastError =>
-  error instanceof HoldfastError && error.code === 'host-unreachable'
+const isUnreachable = (error: unknown): error is HoldfastError => hasCode(error, 'host-unreachable')
 
 /**
  * An operation observes all hosts before each step, and a dead host takes up to ten seconds to fail. So once a host has

@@ -12,7 +12,7 @@ import {
 } from '../base/shape.ts'
 import type { MachineSettings, UserData } from '../core/user-data.ts'
 
-export const settingsShape: Shape<MachineSettings> = object<MachineSettings>({
+export const settingsShape = object<MachineSettings>({
   machineType: optional(string),
   image: optional(string),
   rootVolumeSizeGib: optional(number),

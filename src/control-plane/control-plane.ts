@@ -1,3 +1,4 @@
+import type { Progress } from '../base/events.ts'
 import type { Host } from '../base/exec/host.ts'
 import type { Provisioner } from '../clouds/cloud.ts'
 import type { Machine } from '../core/inventory.ts'
@@ -82,7 +83,7 @@ export interface Upkeep {
   checkUpgrade(version: string): Promise<void>
   /** @throws HoldfastError `cloud-not-there` if Holdfast cannot replace the cluster's keys */
   checkRotation(): void
-  renewCertificates(master: Machine, progress: (detail: string) => void): Promise<void>
+  renewCertificates(master: Machine, progress: Progress): Promise<void>
 }
 
 /** Backs up and recovers etcd. */
@@ -101,20 +102,20 @@ export interface Administrator extends CertificatePair {
   certificateName?: string
   caPem: string
   /** Leads to the server, for this process and those that it starts. */
-  proxy?: string | undefined
+  proxy?: string
   /** A URL whose DNS name outlives the endpoint. Holdfast does not use it, because it may not resolve yet. */
-  lastingServer?: string | undefined
+  lastingServer?: string
 }
 
 export interface SurveyQuestion {
   /** The machine or backup that an operator selected. */
-  chosen?: string | undefined
+  chosen?: string
   /** Masters that will never come back. */
-  gone?: readonly string[] | undefined
+  gone?: readonly string[]
   /** The backups of the cluster with this UUID. */
   backups(uuid: string): Promise<Backup[]>
   /** Shows the part that takes time as a step. */
-  asStep<T>(action: (progress: (detail: string) => void) => Promise<T>): Promise<T>
+  asStep<T>(action: (progress: Progress) => Promise<T>): Promise<T>
 }
 
 /** A copy of the data, either a backup or a folder on a master. */

@@ -137,8 +137,8 @@ export type HostsAction =
 /** How a command drains nodes. */
 export interface DrainSettings {
   /** Ends machines without draining them, and without waiting for Kubernetes. */
-  cloudOnly?: boolean | undefined
+  cloudOnly?: boolean
   /** For each node. */
-  timeoutMs?: number | undefined
-  stop?: AbortSignal | undefined
+  timeoutMs?: number
+  stop?: AbortSignal
 }

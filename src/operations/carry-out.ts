@@ -1,4 +1,4 @@
-import { asStep } from '../base/events.ts'
+import { asStep, type Progress } from '../base/events.ts'
 import type { PlanStep } from '../core/steps.ts'
 import type { Journal } from './journal.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
@@ -9,7 +9,7 @@ export interface Around {
 }
 
 /** Carries out one step. */
-export type Act = (step: PlanStep, progress: (detail: string) => void) => Promise<void>
+export type Act = (step: PlanStep, progress: Progress) => Promise<void>
 
 /** Carries out steps one after the other, except those marked `beside`. Stops between steps when asked to. */
 export async function carryOutSteps(

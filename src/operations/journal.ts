@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { messageOf } from '../base/errors.ts'
-import { type Format, isTooNew, jsonFormat } from '../base/format.ts'
+import { isTooNew, jsonFormat } from '../base/format.ts'
 import { objectWith, oneOf } from '../base/shape.ts'
 import type { PlanStep } from '../core/steps.ts'
 import { keys } from '../state/store/keys.ts'
@@ -29,7 +29,7 @@ export interface JournalStep {
 }
 
 /** Steps are only read by people. */
-const journalFormat: Format<JournalRecord> = jsonFormat(
+const journalFormat = jsonFormat(
   objectWith<JournalRecord>({ kind: oneOf('create', 'replace', 'update', 'delete', 'recover', 'restore') }),
 )
 

@@ -14,7 +14,7 @@ import {
   undoFormat,
 } from '../state/store/marks.ts'
 import type { StateStore } from '../state/store/store.ts'
-import { StoreConflictError } from '../state/store/store.ts'
+import { readRecord, StoreConflictError } from '../state/store/store.ts'
 
 /**
  * Call this before a cluster is changed, so that a change does not stop halfway at a record that it cannot read.
@@ -23,8 +23,7 @@ import { StoreConflictError } from '../state/store/store.ts'
  */
 export async function refuseNewerRecords(store: StateStore, cluster: string): Promise<void> {
   const read = async (key: string, format: Pick<Format<unknown>, 'parse'>): Promise<void> => {
-    const stored = await store.get(key)
-    if (stored) format.parse(stored.value, key)
+    await readRecord(store, key, format)
   }
   const reads = [
     readSeatRecords(store, cluster),

@@ -143,9 +143,9 @@ export const nameMismatch = (
   edited = false,
 ): InvalidInputError =>
   new InvalidInputError(
-    `${file} declares ${declared}, but ${edited ? 'you are editing' : '--name or HOLDFAST_CLUSTER says'} ${given}`,
+    `${file} declares ${declared}, but ${edited ? 'you are editing' : '--cluster or HOLDFAST_CLUSTER says'} ${given}`,
     [],
-    edited ? nameStays : 'Use the same name, or leave out --name. Nothing was changed.',
+    edited ? nameStays : 'Use the same name, or leave out --cluster. Nothing was changed.',
   )
 
 export const nameStays = 'The name of a cluster cannot change. Nothing was changed.'

@@ -29,7 +29,7 @@ test('hosts that Holdfast did not create are never deleted, only forgotten', asy
 
   const refused = await cli.run(['delete', 'cluster', 'farm', '--yes'])
   expect(refused.code).toBe(2)
-  expect(refused.err).toContain('holdfast release farm')
+  expect(refused.err).toContain('holdfast host release farm')
   expect(await names()).toBe(1)
 
   expect(await cli.run(['release', 'farm'])).toMatchObject({ code: 0 })

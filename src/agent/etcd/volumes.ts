@@ -1,7 +1,7 @@
 import { mkdir, readdir, rename, stat, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, isErrno, messageOf } from '../../base/errors.ts'
+import { HoldfastError, ignoreErrno, messageOf } from '../../base/errors.ts'
 import { freeBytes, syncPath } from '../../base/system/files.ts'
 import type { Volume } from '../../core/inventory.ts'
 import type { Disk } from '../../core/quorum/member.ts'
@@ -145,12 +145,7 @@ async function whyNoRoom(mount: string, database: string): Promise<string | unde
 
 /** Any error other than a missing folder means that the disk cannot be read, not that it is empty. */
 async function filesIn(folder: string): Promise<string[]> {
-  try {
-    return await readdir(folder)
-  } catch (error) {
-    if (isErrno(error, 'ENOENT')) return []
-    throw error
-  }
+  return (await readdir(folder).catch(ignoreErrno('ENOENT'))) ?? []
 }
 
 /** Files that may exist without a stamp. Names that begin with a dot are unfinished files. */

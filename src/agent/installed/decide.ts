@@ -25,7 +25,7 @@ export interface Wanted {
   /** An earlier release set this cluster up, and left CoreDNS, kube-proxy and access rules without any mark. */
   adopts: boolean
   /** An object that exists is left as it is. */
-  createsOnly?: boolean | undefined
+  createsOnly?: boolean
 }
 
 export type ObjectStep = { do: 'nothing' | 'delete' } | { do: 'create' | 'replace'; object: Found }

@@ -52,7 +52,7 @@ interface Slot {
   /** The watch that covers it, and its last observed fingerprint. */
   watch?: string
   fingerprint?: string
-  problem?: string | undefined
+  problem?: string
 }
 
 /**

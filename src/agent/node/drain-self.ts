@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../base/errors.ts'
+import { hasCode } from '../../base/errors.ts'
 import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
 import type { DrainApi } from '../../kube/drain/pods.ts'
 import type { AgentContext } from '../context.ts'
@@ -33,7 +33,7 @@ export async function drainSelf(
     const progress = (detail: string): void => reportWaiting('leaving', detail)
     await drainNode(asKubelet(api), identity.machineId, { timeoutMs: longestMs, isBroken: true, progress })
   } catch (error) {
-    if (!(error instanceof HoldfastError && error.code === 'drain-not-finished')) throw error
+    if (!hasCode(error, 'drain-not-finished')) throw error
     reportWaiting('leaving', error.message)
   } finally {
     clearInterval(postponing)

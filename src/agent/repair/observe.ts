@@ -19,6 +19,7 @@ import {
   stoppedOnPurpose,
 } from '../../state/store/heartbeats.ts'
 import { keys } from '../../state/store/keys.ts'
+import { readRecord } from '../../state/store/store.ts'
 import type { AgentContext } from '../context.ts'
 import type { Term } from '../duties/duty.ts'
 import { readSeats } from '../etcd/claim.ts'
@@ -107,9 +108,8 @@ export function circumstancesOf(
       return 'an operator’s command is changing the cluster'
     if (await store.get(keys.deletion(cluster))) return 'the cluster is being deleted'
     if (await store.get(keys.restoring(cluster))) return '`holdfast restore` has not finished'
-    const rotation = await store.get(keys.rotation(cluster))
-    if (rotation && rotationFormat.parse(rotation.value, keys.rotation(cluster)).stage !== 'done')
-      return '`holdfast certs rotate-ca` has not finished'
+    const rotation = await readRecord(store, keys.rotation(cluster), rotationFormat)
+    if (rotation && rotation.stage !== 'done') return '`holdfast certs rotate-ca` has not finished'
     return undefined
   }
 

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { messageOf } from '../../base/errors.ts'
-import { type Format, jsonFormat } from '../../base/format.ts'
+import { jsonFormat } from '../../base/format.ts'
 import { listOf, mapOf, number, object, oneOf, string } from '../../base/shape.ts'
 import { advanceClocks, type Clocks, restartClocks } from '../../core/repair/clocks.ts'
 import { decideRepairs, type Repair, type Verdict } from '../../core/repair/decide.ts'
@@ -169,7 +169,7 @@ export function repairMachines(term: Term, dependencies: RepairDependencies = de
   }
 }
 
-const repairsFormat: Format<RepairHistory> = jsonFormat(
+const repairsFormat = jsonFormat(
   object<RepairHistory>({
     machines: mapOf(oneOf('restarting', 'restarted', 'replacing')),
     groups: mapOf(object<Replacements>({ rounds: number, before: listOf(string) })),

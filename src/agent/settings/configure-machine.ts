@@ -1,8 +1,9 @@
 import { chmod, chown, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isErrno, messageOf } from '../../base/errors.ts'
-import { type Format, jsonFormat } from '../../base/format.ts'
-import { mapOf, number, object, optional, string } from '../../base/shape.ts'
+import type { RecordOf } from '../../base/format.ts'
+import { structFormat } from '../../base/format.ts'
+import { mapOf, number, optional, string, struct } from '../../base/shape.ts'
 import { writeDurably } from '../../base/system/files.ts'
 import {
   bootScriptsTimeoutMs,
@@ -16,34 +17,20 @@ import { folders } from '../context.ts'
 import { readIfThere } from '../files.ts'
 import { unitLogTail } from './log-tail.ts'
 
-/** A file that was there before the settings replaced it. */
-interface Original {
-  base64: string
-  mode: number
-  uid: number
-  gid: number
-}
-
-/** What the settings have changed on this machine. Each entry is written before its change. */
-interface Changes {
-  files: Record<string, { original?: Original | undefined }>
-  /** With their former values. */
-  sysctls: Record<string, string>
-  /** The digests of the files that containerd and the boot scripts have last run with. */
-  runtime: string
-  boot: string
-}
-
 const changesFile = join(folders.state, 'settings.json')
-const original = object<Original>({ base64: string, mode: number, uid: number, gid: number })
-const changesFormat: Format<Changes> = jsonFormat(
-  object<Changes>({
-    files: mapOf(object({ original: optional(original) })),
-    sysctls: mapOf(string),
-    runtime: string,
-    boot: string,
-  }),
-)
+/** A file that was there before the settings replaced it. */
+type Original = ReturnType<typeof original>
+const original = struct({ base64: string, mode: number, uid: number, gid: number })
+/** What the settings have changed on this machine. Each entry is written before its change. */
+type Changes = RecordOf<typeof changesFormat>
+const changesFormat = structFormat({
+  files: mapOf(struct({ original: optional(original) })),
+  /** With their former values. */
+  sysctls: mapOf(string),
+  /** The digests of the files that containerd and the boot scripts have last run with. */
+  runtime: string,
+  boot: string,
+})
 
 const save = (changes: Changes): Promise<void> => writeDurably(changesFile, changesFormat.write(changes))
 

@@ -1,7 +1,7 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
 import { checked, parseJson, refuseNewer } from '../../base/format.ts'
-import { isObject, listOf, number, object, optional, type Shape, string } from '../../base/shape.ts'
+import { isObject, listOf, number, optional, string, struct } from '../../base/shape.ts'
 import { decodeError } from '../../state/store/wire-error.ts'
 
 /** The version of the tasks' questions and answers. The command line passes it after the task's name. */
@@ -16,24 +16,18 @@ export const taskNodeFlags = ['--max-semi-space-size=1', '--optimize-for-size'] 
 export const longestTaskMs = 6 * 3_600_000
 
 /** An agent's answer to the task `hello`. Every release keeps this task and its fields. */
-export interface Hello {
+export type Hello = ReturnType<typeof helloShape>
+export const helloShape = struct({
   /** The versions of tasks that the agent understands. */
-  versions: number[]
-  tasks: string[]
-}
-
-export const helloShape: Shape<Hello> = object<Hello>({ versions: listOf(number), tasks: listOf(string) })
-
-interface TaskFailure {
-  error: { code: string; message: string; remedy?: string }
-}
+  versions: listOf(number),
+  tasks: listOf(string),
+})
 
 /** What a task prints: its answer, or why there is none. */
 export type TaskAnswer = { answer: unknown } | TaskFailure
 
-const failure = object<TaskFailure>({
-  error: object({ code: string, message: string, remedy: optional(string) }),
-})
+type TaskFailure = ReturnType<typeof failure>
+const failure = struct({ error: struct({ code: string, message: string, remedy: optional(string) }) })
 
 /** @throws HoldfastError `record-broken` */
 export function parseTaskAnswer(output: string, where: string): TaskAnswer {

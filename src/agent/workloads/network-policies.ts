@@ -45,7 +45,7 @@ export function enforceNetworkPolicies(
       essence,
       onChange,
       reportWaiting: (reason) => reportWaiting(`${policiesPart}: ${path.split('/').at(-1)}`, reason),
-      ...(signal ? { signal } : {}),
+      signal,
     })
 
   function watchOthers() {

@@ -15,7 +15,7 @@ export interface Assignment {
   /** Whether this is the coordinating master. */
   coordinates?: boolean
   /** The current declaration, while it coordinates and can read it. */
-  declared?: ClusterSpec | undefined
+  declared?: ClusterSpec
   /** Nodes whose machines died lately. Their pods and volumes are to be released. */
   deadNodes?: readonly string[]
   /** Nodes that repair may have to replace. The process reports what would be lost with them. */
@@ -31,7 +31,7 @@ export interface Report {
   /** Why each part waits. */
   waiting: Record<string, string>
   /** By broken node, once it is known: the first few things that would be lost with it. */
-  losses?: Record<string, readonly Loss[]> | undefined
+  losses?: Record<string, readonly Loss[]>
 }
 
 const mostParts = 12

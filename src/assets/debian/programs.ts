@@ -1,6 +1,6 @@
 import { mkdir, stat, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { HoldfastError } from '../../base/errors.ts'
+import { HoldfastError, hasCode } from '../../base/errors.ts'
 import { type Architecture, triplet } from '../architecture.ts'
 import { downloadBytes } from '../download.ts'
 import type { BuildContext, Recipe } from '../recipe.ts'
@@ -73,7 +73,7 @@ export async function unpackPackages(
     return { tree, versions: all.map(({ name, version }) => `${name} ${version}\n`).sort() }
   } catch (error) {
     indexes.delete(key)
-    if (!(error instanceof HoldfastError) || error.code !== 'download-failed') throw error
+    if (!hasCode(error, 'download-failed')) throw error
     throw new HoldfastError('download-failed', error.message, { remedy: archiveRemedy, cause: error })
   }
 }

@@ -7,7 +7,7 @@ export interface BucketOptions extends Omit<AwsClientOptions, 'region'> {
   /** Without slashes at the ends; may be empty. */
   prefix: string
   /** Where to ask first. S3 returns the bucket's region if this is wrong. */
-  region?: string | undefined
+  region?: string
 }
 
 /** Sends requests to the bucket's own region, which S3 names if it was asked in another one. */

@@ -17,11 +17,11 @@ export interface AwsClientOptions {
   /** Sends no signature, as a browser would. */
   anonymous?: boolean
   /** An AWS-compatible endpoint, such as `http://127.0.0.1:5000`. Default: AWS itself. */
-  endpoint?: string | undefined
+  endpoint?: string
   /** How long to retry while AWS is busy or unavailable. Default 10 s. */
   retryMs?: number
   /** How long to retry while AWS throttles requests, if that is longer than `retryMs`. */
-  throttledMs?: number | undefined
+  throttledMs?: number
   /** For one attempt. Default 5 s. */
   timeoutMs?: number
 }

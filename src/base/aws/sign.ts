@@ -1,9 +1,10 @@
-import { createHash, createHmac } from 'node:crypto'
+import { createHmac } from 'node:crypto'
+import { sha256Of } from '../digest.ts'
 
 export interface Credentials {
   accessKeyId: string
   secretAccessKey: string
-  sessionToken?: string | undefined
+  sessionToken?: string
 }
 
 export interface AwsRequest {
@@ -58,7 +59,7 @@ export function signed(
   const all: Record<string, string> = {
     ...headers,
     host,
-    'x-amz-content-sha256': isFile(body) ? body.sha256 : sha256(body),
+    'x-amz-content-sha256': isFile(body) ? body.sha256 : sha256Of(body),
     'x-amz-date': time,
     ...(sessionToken ? { 'x-amz-security-token': sessionToken } : {}),
   }
@@ -98,7 +99,7 @@ export function signedPath(
     'X-Amz-SignedHeaders': 'host',
     ...(sessionToken ? { 'X-Amz-Security-Token': sessionToken } : {}),
   })
-  const signature = sign(['GET', path, all, `host:${host}`, '', 'host', sha256('')].join('\n'))
+  const signature = sign(['GET', path, all, `host:${host}`, '', 'host', sha256Of('')].join('\n'))
   return `${path}?${all}&X-Amz-Signature=${signature}`
 }
 
@@ -108,7 +109,7 @@ function signer(service: string, region: string, secret: string, now: Date) {
   const scope = `${day}/${region}/${service}/aws4_request`
   const key = [day, region, service, 'aws4_request'].reduce<string | Buffer>(hmac, `AWS4${secret}`)
   const sign = (canonical: string): string =>
-    hmac(key, ['AWS4-HMAC-SHA256', time, scope, sha256(canonical)].join('\n')).toString('hex')
+    hmac(key, ['AWS4-HMAC-SHA256', time, scope, sha256Of(canonical)].join('\n')).toString('hex')
   return { time, scope, sign }
 }
 
@@ -125,7 +126,5 @@ const encode = (text: string): string =>
     /[!'()*]/g,
     (char) => `%${char.charCodeAt(0).toString(16).toUpperCase()}`,
   )
-
-const sha256 = (text: string | Uint8Array): string => createHash('sha256').update(text).digest('hex')
 
 const hmac = (key: string | Buffer, text: string): Buffer => createHmac('sha256', key).update(text).digest()

@@ -98,6 +98,6 @@ function failed(
     command: redact(shown.map((word) => (word.includes('\n') ? '…' : word)).join(' ')),
     exitStatus,
     stderr: redact(stderr),
-    ...(reason ? { reason } : {}),
+    reason,
   })
 }

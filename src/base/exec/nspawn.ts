@@ -45,7 +45,7 @@ export function nspawnHost(name: string, initPid: () => Promise<number | undefin
       // The caller's environment does not apply to another machine. Variables are passed through the environment, not
       // as arguments of `env`, because every user of the host can read arguments.
       exactEnv: { PATH: machinePath, HOME: '/root', LANG: 'C.UTF-8', ...options.env },
-      ...(inputFd === undefined ? {} : { inputFd }),
+      inputFd,
     })
   }
 

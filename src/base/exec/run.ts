@@ -4,9 +4,9 @@ export interface ProcessOptions {
   timeoutMs: number
   /** The complete environment. Default: that of this process. */
   env?: NodeJS.ProcessEnv
-  cwd?: string | undefined
+  cwd?: string
   /** Text or an open file for standard input. Default: /dev/null. */
-  input?: string | number | undefined
+  input?: string | number
   /** Runs it in its own process group. Ctrl-C does not reach it there, and its children are killed with it. */
   ownGroup?: boolean
   /** Kills it when this process exits. */
@@ -16,9 +16,9 @@ export interface ProcessOptions {
   /** At the time limit, only the program itself is signalled: SIGTERM, then SIGKILL after `killAfterMs`. */
   graceful?: boolean
   /** Sends SIGTERM, then SIGKILL after `killAfterMs`. */
-  stop?: AbortSignal | undefined
+  stop?: AbortSignal
   /** Default 5,000. */
-  killAfterMs?: number | undefined
+  killAfterMs?: number
   /** Receives standard output and standard error as they arrive. */
   onOutput?: (text: string) => void
 }

@@ -60,7 +60,7 @@ export function commandFailed(
     command,
     exitStatus,
     stderr: own,
-    ...(reason ? { reason } : {}),
+    reason,
   })
 }
 

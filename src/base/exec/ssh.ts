@@ -1,9 +1,10 @@
 import { spawn } from 'node:child_process'
-import { createHash, randomBytes } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { Duplex } from 'node:stream'
+import { sha256Of } from '../digest.ts'
 import { makeFolder } from '../system/files.ts'
 import { defaultTimeoutMs, type Host, HostCommandError, type RunOptions } from './host.ts'
 import { runCommand } from './local.ts'
@@ -77,7 +78,7 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
       argv: ['ssh', ...client, '-T', '--', target.address, remote],
       shown: command,
       options: { ...rest, input: `${line}\n${input}` },
-      ...(inputFd === undefined ? {} : { inputFd }),
+      inputFd,
     })
     return { stdout: afterStart(id, stdout) ?? '', stderr: afterStart(id, stderr) ?? '' }
   }
@@ -134,8 +135,7 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
   }
 }
 
-const idOf = (target: object): string =>
-  createHash('sha256').update(JSON.stringify(target)).digest('hex').slice(0, 16)
+const idOf = (target: object): string => sha256Of(JSON.stringify(target)).slice(0, 16)
 
 /** Receives a proxy's error output. `ssh` drops it for shared connections. */
 const proxyLog = (target: SshTarget, folder: string): string => join(folder, `${idOf(target)}.log`)

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, statSync } from 'node:fs'
-import { mkdir, open, readdir, readFile, rename, rm, statfs } from 'node:fs/promises'
+import { mkdir, mkdtemp, open, readdir, readFile, rename, rm, statfs } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { isErrno, messageOf } from '../errors.ts'
+import { ignoreErrno, isErrno, messageOf } from '../errors.ts'
 
 const randomDraftName = (path: string): string => `.${basename(path)}.${randomBytes(6).toString('hex')}.new`
 
@@ -40,22 +40,12 @@ export async function writeDurably(
 
 /** The file's text; undefined if it does not exist. */
 export async function readIfThere(path: string): Promise<string | undefined> {
-  try {
-    return await readFile(path, 'utf8')
-  } catch (error) {
-    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return undefined
-    throw error
-  }
+  return await readFile(path, 'utf8').catch(ignoreErrno('ENOENT', 'ENOTDIR'))
 }
 
 /** The sorted names in a folder; empty if it does not exist. */
 export async function listIfThere(folder: string): Promise<string[]> {
-  try {
-    return (await readdir(folder)).sort()
-  } catch (error) {
-    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return []
-    throw error
-  }
+  return (await readdir(folder).catch(ignoreErrno('ENOENT', 'ENOTDIR')))?.sort() ?? []
 }
 
 /** The free space on the disk of `path`, without the blocks that are reserved for root. */
@@ -101,4 +91,17 @@ export function folderError(error: unknown): string {
   if (isErrno(error, 'ENOSPC', 'EDQUOT')) return `no space is left (${messageOf(error)})`
   if (isErrno(error, 'ENOTDIR', 'EEXIST', 'EISDIR')) return `a file is in the way (${messageOf(error)})`
   return messageOf(error)
+}
+
+/** Creates a folder whose path begins with `prefix`, and removes it after `use`. */
+export async function withTemporaryFolder<T>(
+  prefix: string,
+  use: (folder: string) => Promise<T>,
+): Promise<T> {
+  const folder = await mkdtemp(prefix)
+  try {
+    return await use(folder)
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
 }

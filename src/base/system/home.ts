@@ -1,8 +1,8 @@
-import { createHash } from 'node:crypto'
 import { realpathSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { sha256Of } from '../digest.ts'
 import { HoldfastError } from '../errors.ts'
 import { folderError, makeFolder } from './files.ts'
 
@@ -38,7 +38,7 @@ export function resolveHome(env: NodeJS.ProcessEnv = process.env, userHome = hom
   const { home, cache } = homeFolders(env, userHome)
   makeUsable("Holdfast's home", home, 'HOLDFAST_HOME')
   const dir = realpathSync(home)
-  const hash = createHash('sha256').update(dir).digest('hex').slice(0, 6)
+  const hash = sha256Of(dir).slice(0, 6)
   return { dir, cache, prefix: `hf-${hash}`, storeUrl: pathToFileURL(join(dir, 'store')).href }
 }
 

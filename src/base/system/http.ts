@@ -8,7 +8,7 @@ export interface HttpRequest extends Omit<RequestOptions, 'timeout'> {
   /** Required, because every request needs a time limit. It also ends the response. */
   signal: AbortSignal
   /** For a stream, set `content-length` yourself. */
-  body?: string | Uint8Array | Readable | undefined
+  body?: string | Uint8Array | Readable
   /** Limit for the TCP connection and the TLS handshake. */
   connectTimeoutMs?: number
   /** Limit for any silence, also during the response. */

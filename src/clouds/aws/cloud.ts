@@ -4,7 +4,7 @@ import { awsClient } from '../../base/aws/client.ts'
 import { operatorAws } from '../../base/aws/operator.ts'
 import type { Credentials } from '../../base/aws/sign.ts'
 import { HoldfastError, type Problem } from '../../base/errors.ts'
-import { blocker } from '../../base/problems.ts'
+import { blocker, warning } from '../../base/problems.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { regionIn } from '../../spec/aws-zones.ts'
@@ -47,11 +47,11 @@ export interface AwsCloudOptions {
   /** Called before each request. */
   credentials: () => Promise<Credentials>
   /** An AWS-compatible endpoint. Default: AWS itself. */
-  endpoint?: string | undefined
+  endpoint?: string
   /** How long to retry while AWS is busy. */
-  throttledMs?: number | undefined
+  throttledMs?: number
   /** Where to ask for the bucket first. It must be in the bucket's partition. */
-  region?: string | undefined
+  region?: string
   declared(cluster: string): Promise<Declaration | undefined>
   programs: MachinePrograms
   serviceAccountKeys: ServiceAccountKeys
@@ -255,7 +255,7 @@ const foreignStack = ({ cluster }: Declaration): Problem[] => {
   const { stack } = cluster.spec.aws ?? {}
   if (!stack) return []
   const message = `the stack ${stack} is only changed with \`cdk deploy\``
-  return [{ severity: 'warning', path: 'cluster.spec.aws.stack', message }]
+  return [warning('cluster.spec.aws.stack', message)]
 }
 
 /** The CDK is too large to install for every user. */

@@ -21,7 +21,7 @@ export interface MachineImage {
   /** For example `/dev/xvda`. */
   rootDevice: string
   /** Missing if it is not known. */
-  architecture?: Architecture | undefined
+  architecture?: Architecture
   /** Of its root volume; missing if it is not known. */
   sizeGib?: number
 }

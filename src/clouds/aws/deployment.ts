@@ -1,4 +1,4 @@
-import { HoldfastError, type Problem } from '../../base/errors.ts'
+import { hasCode, type Problem } from '../../base/errors.ts'
 import { blocker } from '../../base/problems.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { PlanStep } from '../../core/steps.ts'
@@ -130,7 +130,7 @@ async function stackSteps(
 }
 
 function unlessSubnetMissing(error: unknown): undefined {
-  if (error instanceof HoldfastError && error.code === 'aws-subnet-missing') return undefined
+  if (hasCode(error, 'aws-subnet-missing')) return undefined
   throw error
 }
 

@@ -24,7 +24,7 @@ export async function despiteOutage<T>(
       if (isOutage(error)) onProgress?.(`asking again: ${messageOf(error)}`)
       throw error
     })
-  const wait = { timeoutMs: longestOutageMs, everyMs: pauseMs, ...(stop ? { wakeOn: stop } : {}) }
+  const wait = { timeoutMs: longestOutageMs, everyMs: pauseMs, wakeOn: stop }
   try {
     return await retry(attempt, wait, (error) => !isOutage(error) || stop?.aborted === true)
   } catch (cause) {

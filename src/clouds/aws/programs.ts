@@ -1,6 +1,7 @@
-import { createHash } from 'node:crypto'
 import type { Architecture } from '../../assets/architecture.ts'
 import { componentVersions, imageLayout } from '../../assets/versions.ts'
+import { sha256Of } from '../../base/digest.ts'
+import type { Progress } from '../../base/events.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { archiveSettings } from '../machine-archive.ts'
 import type { BucketFiles, Program } from './bucket.ts'
@@ -24,11 +25,11 @@ export function archiveName(kubernetesVersion: string, arch: Architecture): stri
     imageLayout,
     archiveSettings(['NAME.tar']),
   ])
-  const id = createHash('sha256').update(contents).digest('hex').slice(0, 12)
+  const id = sha256Of(contents).slice(0, 12)
   return `kubernetes-${kubernetesVersion}-${arch}-${id}`
 }
 
-export type Upload = (progress: (detail: string) => void) => Promise<void>
+export type Upload = (progress: Progress) => Promise<void>
 
 /** The uploads that the bucket still needs for the machines of this declaration. */
 export async function missingUploads(

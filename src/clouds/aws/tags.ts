@@ -17,7 +17,7 @@ export const tags = {
 /** Tells a cluster's resources from those of any other cluster with that name. */
 export interface Owner {
   cluster: string
-  uuid?: string | undefined
+  uuid?: string
 }
 
 export const ownerOf = ({ metadata, spec }: ClusterSpec): Owner => ({

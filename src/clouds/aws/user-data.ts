@@ -1,6 +1,6 @@
 import type { Identity } from '../../agent/instance-provider.ts'
 import { awsEndpoint } from '../../base/aws/endpoints.ts'
-import { type Format, jsonFormat } from '../../base/format.ts'
+import { jsonFormat } from '../../base/format.ts'
 import { object, optional, string } from '../../base/shape.ts'
 import type { UserData } from '../../core/user-data.ts'
 import { agentService, nftProgram } from '../machine-services.ts'
@@ -9,7 +9,7 @@ import { endpointShape, settingsShape, userDataFields } from '../user-data-shape
 /** What the agent reads at boot. */
 export interface AgentSettings extends Omit<UserData, 'settings'>, Pick<Identity, 'settings' | 'endpoint'> {
   /** The cluster's, for its tags. */
-  uuid?: string | undefined
+  uuid?: string
   region: string
   bucket: string
   prefix: string
@@ -23,7 +23,7 @@ export interface UserDataOptions extends Omit<AgentSettings, keyof UserData> {
   archive: string
 }
 
-export const agentSettingsFormat: Format<AgentSettings> = jsonFormat(
+export const agentSettingsFormat = jsonFormat(
   object<AgentSettings>({
     ...userDataFields,
     settings: settingsShape,

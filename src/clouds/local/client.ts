@@ -40,7 +40,7 @@ export function daemonClient(home: Home): DaemonClient {
     body?: unknown,
     answerTimeoutMs = defaultAnswerTimeoutMs,
   ): Promise<T> {
-    const options = { method, path, answerTimeoutMs, ...(body === undefined ? {} : { body }) }
+    const options = { method, path, answerTimeoutMs, body }
     for (let attempt = 1; ; attempt++) {
       try {
         if (!isConnected) await connect()

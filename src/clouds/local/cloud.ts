@@ -1,8 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { HoldfastError, type Problem } from '../../base/errors.ts'
+import { HoldfastError, hasCode, type Problem } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
+import { error } from '../../base/problems.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { EndpointTarget, Inventory } from '../../core/inventory.ts'
 import type { Declaration } from '../../spec/types.ts'
@@ -37,7 +38,7 @@ export interface LocalCloudOptions {
   assets: OnThisHost['assets']
   /** The agent's bundle. */
   agent: () => Promise<{ sha256: string }>
-  probes?: Probes | undefined
+  probes?: Probes
 }
 
 declare module '../cloud.ts' {
@@ -136,7 +137,7 @@ export function openLocalCloud({
       if (deletes && !existsSync(localPaths(home).cluster(cluster))) return
       if (step.action === 'create-network') await recordHome(home, cluster, storeUrl)
       const used = step.action === 'set-group' ? await assets(step.userData.kubernetesVersion) : undefined
-      const body: StepRequest = { step, context: { storeUrl, ...(used ? { assets: used } : {}) } }
+      const body: StepRequest = { step, context: { storeUrl, assets: used } }
       try {
         await client.ask('POST', at('clusters', cluster, 'steps'), body)
         if (step.action === 'create-network') await shareOutside(home, cluster)
@@ -184,7 +185,7 @@ export function openLocalCloud({
       try {
         await client.ask('POST', at('machines', machineId, 'power'), body)
       } catch (error) {
-        const killed = action === 'kill' && error instanceof HoldfastError && error.code === 'machine-missing'
+        const killed = action === 'kill' && hasCode(error, 'machine-missing')
         if (!killed) throw error
       }
     },
@@ -276,12 +277,11 @@ export function rangeProblems(
     const route = cidr && routes.find((other) => other.device !== own && overlaps(other.cidr, cidr))
     if (!route) return []
     return [
-      {
-        severity: 'error',
-        path: `spec.networking.${name}`,
-        message: `${cidr} overlaps the host's route ${route.cidr} (${route.device})`,
-        remedy: 'Choose another range.',
-      },
+      error(
+        `spec.networking.${name}`,
+        `${cidr} overlaps the host's route ${route.cidr} (${route.device})`,
+        'Choose another range.',
+      ),
     ]
   })
 }

@@ -111,8 +111,7 @@ function remoteStore(location: string, ask: Ask): StateStore {
     location,
     get: async (key) => (await guarded<{ stored: Stored | null }>('GET', at(key))).stored ?? undefined,
     put: async (key, value, condition?: PutCondition) =>
-      (await guarded<{ revision: number }>('PUT', at(key), { value, ...(condition ? { condition } : {}) }))
-        .revision,
+      (await guarded<{ revision: number }>('PUT', at(key), { value, condition })).revision,
     delete: async (key, condition) => {
       await guarded('DELETE', at(key), condition ? { condition } : {})
     },

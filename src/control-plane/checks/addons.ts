@@ -7,7 +7,7 @@ import type { ApiService } from '../../kube/api/objects.ts'
 import { condition, isTrue, type PersistentVolume } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { AddonName, ClusterSpec, Declaration } from '../../spec/types.ts'
-import { type ApiCheck, failed, outcome, passed } from './check.ts'
+import { type ApiCheck, failed, outcome, passed, warned } from './check.ts'
 import { withoutKubeProxy } from './components.ts'
 
 const loadBalancerCheck: ApiCheck = {
@@ -31,7 +31,7 @@ const storageCheck: ApiCheck = {
     const names = classes.filter(isDefaultClass).map(({ metadata }) => metadata?.name)
     if (names.length > 0) return passed(names.join(', '))
     if (!classes.some(({ metadata }) => metadata?.name === 'standard')) return failed('there is none')
-    return { ...passed('there is none, so claims have to name their class'), note: 'warning' }
+    return warned('there is none, so claims have to name their class')
   },
 }
 
@@ -52,7 +52,7 @@ const claimsCheck: ApiCheck = {
     )
     if (lost.length === 0) return passed('none is lost')
     const remedy = `Delete such a claim, or put its data back and remove the annotation ${dataLost} from its volume or node`
-    return { ...passed(`the data of ${lost.join(', ')} is gone. ${remedy}`), note: 'warning' }
+    return warned(`the data of ${lost.join(', ')} is gone. ${remedy}`)
   },
 }
 

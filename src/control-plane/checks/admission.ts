@@ -16,7 +16,7 @@ import type {
 import { isTrue } from '../../kube/api/objects.ts'
 import { newKubeletRequest, requestsPath } from '../../state/pki/kubelet-request.ts'
 import type { ApiCheck } from './check.ts'
-import { outcome } from './check.ts'
+import { outcome, warned } from './check.ts'
 import type { ApiContext } from './context.ts'
 import { leaseRequestMs, systemLeases, webhooksForLeases, withoutLeader } from './controller-leases.ts'
 import { reporting, stoppedMachines } from './stopped.ts'
@@ -54,7 +54,7 @@ export const nothingBlocks: ApiCheck = {
     const exempting = result.ok ? await withExemption(context) : []
     if (exempting.length > 0) {
       const reason = `machines join without the webhooks of ${exempting.join(', ')}. If no restore is running, remove their match condition ${exemptionName}`
-      return { ok: true, reason, note: 'warning' }
+      return warned(reason)
     }
     // Apiservers with seats call Services at their pods' addresses; kubeadm's do not.
     const external =
@@ -63,7 +63,7 @@ export const nothingBlocks: ApiCheck = {
         : []
     if (external.length === 0) return result
     const reason = `new masters cannot call ${external.join(', ')}: a Service of type ExternalName does not work for that. Use a \`url\`, or a Service with an EndpointSlice`
-    return { ok: true, reason, note: 'warning' }
+    return warned(reason)
   },
 }
 

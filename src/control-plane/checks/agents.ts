@@ -1,7 +1,7 @@
 import { nodeLeasesPath } from '../../base/constants.ts'
 import type { Lease } from '../../kube/api/objects.ts'
 import { inUnits, policiesPart, repairDuty, repairsIn, workloadsPart } from '../../state/store/heartbeats.ts'
-import { type Check, failed, passed } from './check.ts'
+import { type Check, failed, passed, warned } from './check.ts'
 
 /** Agents report every 20 s, and on AWS every minute. */
 const silentMs = 180_000
@@ -24,7 +24,7 @@ export const agentsReport: Check = {
     const silent = (await Promise.all(asked)).flat()
     if (silent.length === 0) return passed('no agent is overdue')
     const remedy = 'Its agent is stopped or cannot write to the state store. See `holdfast logs MACHINE`'
-    return { ...passed(`${silent.join('; ')}. ${remedy}`), note: 'warning' }
+    return warned(`${silent.join('; ')}. ${remedy}`)
   },
 }
 
@@ -45,7 +45,7 @@ export const noRepairs: Check = {
       }),
     ]
     if (notes.length === 0) return passed('no machine is reported as broken')
-    return { ...passed(notes.join('; ')), note: 'warning' }
+    return warned(notes.join('; '))
   },
 }
 
@@ -75,6 +75,6 @@ export const workloadsRun: Check = {
     if (!first) return passed('no machine reports a problem')
     const reasons = problems.map(({ machine, text }) => `${machine}: ${text}`).join('; ')
     const reason = `${reasons}. See \`holdfast logs ${first.machine} --component workloads\``
-    return failure ? failed(reason) : { ok: true, reason, note: 'warning' }
+    return failure ? failed(reason) : warned(reason)
   },
 }

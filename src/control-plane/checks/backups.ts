@@ -52,6 +52,6 @@ function backupErrors(
     ? old
     : [
         ...old,
-        `no recent backup is in ${destination.url}. \`holdfast etcd backup now\` shows why, unless the masters are of an earlier release`,
+        `no recent backup is in ${destination.url}. \`holdfast backup create\` shows why, unless the masters are of an earlier release`,
       ]
 }

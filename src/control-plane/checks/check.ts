@@ -15,6 +15,8 @@ export interface Check<Context = CheckContext> {
 export type ApiCheck = Check<ApiContext>
 
 export const passed = (reason: string): CheckOutcome => ({ ok: true, reason })
+/** Passes, with a warning. */
+export const warned = (reason: string): CheckOutcome => ({ ok: true, reason, note: 'warning' })
 export const failed = (reason: string): CheckOutcome => ({ ok: false, reason })
 
 /** Passes if nothing is missing. */

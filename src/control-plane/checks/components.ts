@@ -4,7 +4,7 @@ import type { DaemonSet, Node, Pod } from '../../kube/api/objects.ts'
 import { condition, isTrue } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { whyNotStartedYet } from '../../state/store/heartbeats.ts'
-import { type Check, type CheckOutcome, failed, outcome, passed } from './check.ts'
+import { type Check, type CheckOutcome, failed, outcome, passed, warned } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { reporting, stoppedMachines, withStopped } from './stopped.ts'
 
@@ -31,18 +31,18 @@ export const kubeProxyPods: Check = {
   title: 'kube-proxy is ready on each node',
   async run(context) {
     if (context.declaration.cluster.spec.addons.kubeProxy === false)
-      return turnedOff((await podsOf(context, 'k8s-app', 'kube-proxy')).length > 0)
+      return turnedOff((await proxyPods(context)).length > 0)
     const { machines } = await context.inventory()
     // Pods on these machines keep running, but their readiness is not reported.
     const stopped = await stoppedMachines(context, reporting)
     const others = machines.filter(({ id }) => !stopped.has(id))
-    const pods = await podsOf(context, 'k8s-app', 'kube-proxy')
+    const pods = await proxyPods(context)
     const having = others.filter(({ id }) => pods.some(({ spec }) => spec?.nodeName === id))
     if (having.length === others.length || !(await isKeptOffNodes(context)))
       return withStopped(onEach(others, pods), stopped)
     const result = onEach(having, pods)
     const reason = `${result.reason}; its edited DaemonSet leaves out ${others.length - having.length} of ${others.length} nodes`
-    return withStopped(result.ok ? { ok: true, reason, note: 'warning' } : result, stopped)
+    return withStopped(result.ok ? warned(reason) : result, stopped)
   },
 }
 
@@ -81,7 +81,7 @@ export const corednsAvailable: Check = {
         `${deployment.status?.availableReplicas ?? 0} of ${deployment.spec?.replicas ?? 0} available`,
       )
     }
-    if (deployment.spec?.replicas === 0) return { ...passed('it was scaled to 0'), note: 'warning' }
+    if (deployment.spec?.replicas === 0) return warned('it was scaled to 0')
     if (isPlugin(networking.kind) && !(await context.nodes()).some((node) => isTrue(node, 'Ready')))
       return passed('waiting for your pod network')
     if (addons.kubeProxy === false) return withoutKubeProxy
@@ -90,18 +90,17 @@ export const corednsAvailable: Check = {
 }
 
 /** For a component that is unavailable and needs Services. Holdfast cannot tell whether a replacement was installed. */
-export const withoutKubeProxy: CheckOutcome = {
-  ...passed('it is not available, and needs your replacement of kube-proxy'),
-  note: 'warning',
-}
+export const withoutKubeProxy: CheckOutcome = warned(
+  'it is not available, and needs your replacement of kube-proxy',
+)
 
 /** Pods that still run are being removed, belong to the user, or are kept by agents that do not know the field. */
 const turnedOff = (isThere: boolean): CheckOutcome =>
   passed(isThere ? 'turned off, but its pods are still there' : 'turned off')
 
-async function podsOf(context: CheckContext, label: string, value: string): Promise<Pod[]> {
+async function proxyPods(context: CheckContext): Promise<Pod[]> {
   const pods = await context.systemPods()
-  return pods.filter((pod) => pod.metadata?.labels?.[label] === value)
+  return pods.filter((pod) => pod.metadata?.labels?.['k8s-app'] === 'kube-proxy')
 }
 
 function onEach(machines: readonly Machine[], pods: readonly Pod[]): CheckOutcome {

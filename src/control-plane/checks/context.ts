@@ -9,7 +9,7 @@ import { healthExclusions } from '../../kube/config/kubeadm-config.ts'
 import { type EtcdView, etcdClients, viewEtcd } from '../../kube/etcd/view.ts'
 import type { Declaration, EtcdName } from '../../spec/types.ts'
 import type { Backup } from '../../state/backups/backup.ts'
-import type { CertificatePair } from '../../state/pki/certificates.ts'
+import type { OperatorCredentials } from '../../state/pki/credentials.ts'
 import type { Heartbeat } from '../../state/store/heartbeats.ts'
 
 /** Limit for any answer. After that it counts as missing. */
@@ -23,14 +23,8 @@ export interface CheckSubject {
   heartbeat: (machine: string) => Promise<Heartbeat | undefined>
   genesis: (etcd: EtcdName) => Promise<Genesis | undefined>
   backups: () => Promise<Backup[]>
-  credentials: {
-    admin: CertificatePair
-    caPem: string
-    etcd: CertificatePair
-    etcdCaPem: string
-    /** URL of an HTTPS proxy, where this host does not reach the cluster itself. */
-    proxy?: string | undefined
-  }
+  /** `proxy` is the URL of an HTTPS proxy, where this host does not reach the cluster itself. */
+  credentials: OperatorCredentials & { proxy?: string }
 }
 
 /** What the checks of one round read. Answers that several checks need are requested only once. */
@@ -114,7 +108,7 @@ export function createCheckContext({
     if (known) return known
     const made = kubeApi({
       server,
-      ...(serverName ? { serverName } : {}),
+      serverName,
       ca: caPem,
       cert: admin.certPem,
       key: admin.keyPem,

@@ -8,13 +8,13 @@ import { crashingPart, type Heartbeat, startingPart, stoppedOnPurpose } from '..
 import type { CheckResult } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { clusterChecks } from './list.ts'
-import { runChecks } from './run.ts'
+import { isMissing, runChecks } from './run.ts'
 
 const longestProblem = 300
 
 /** Runs the checks once, and finds out which machines their failures are about. */
 export async function observeHealth(context: CheckContext): Promise<Health> {
-  const failing = (await runChecks(clusterChecks, context)).filter(({ ok, note }) => !ok || note === 'soon')
+  const failing = (await runChecks(clusterChecks, context)).filter(isMissing)
   // The checks have already requested all of this, so the answers are cached.
   const [inventory, nodes, etcd] = await Promise.all([
     context.inventory(),
@@ -59,7 +59,7 @@ async function etcdHealth(context: CheckContext, name: EtcdName): Promise<EtcdHe
   return {
     voters: voters.length,
     working: (serving.length > 0 ? serving : answering).map(({ machine }) => machine.id),
-    ...(alarm ? { alarm } : {}),
+    alarm,
   }
 }
 

@@ -1,4 +1,5 @@
 import { type Check, failed, outcome, passed } from './check.ts'
+import { wantedMachines } from './nodes.ts'
 import { stoppedMachines, withStopped } from './stopped.ts'
 
 export const machinesRunning: Check = {
@@ -39,9 +40,7 @@ export const balancerTargets: Check = {
   name: 'balancer',
   title: 'The load balancer reaches all masters',
   async run(context) {
-    const masters = context.declaration.groups
-      .filter(({ spec }) => spec.role === 'master')
-      .reduce((sum, { spec }) => sum + spec.size, 0)
+    const masters = wantedMachines(context, 'master')
     const targets = await context.endpointTargets()
     if (!targets) return passed('this cloud’s load balancer does not report it')
     const stopped = await stoppedMachines(context, ['kube-apiserver'])

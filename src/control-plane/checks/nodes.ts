@@ -126,7 +126,7 @@ function tooFew(context: CheckContext, role: Role, machines: number): string[] {
   return machines < wanted ? [`${machines} of ${wanted} machines exist`] : []
 }
 
-const wantedMachines = (context: CheckContext, role: Role): number =>
+export const wantedMachines = (context: CheckContext, role: Role): number =>
   context.declaration.groups
     .filter(({ spec }) => spec.role === role)
     .reduce((sum, { spec }) => sum + spec.size, 0)

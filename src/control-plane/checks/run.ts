@@ -1,5 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { asStep, type Report } from '../../base/events.ts'
+import { asStep, type Progress, type Report } from '../../base/events.ts'
 import { until, untilClear } from '../../base/until.ts'
 import type { Check, CheckResult, Waiting } from './check.ts'
 import type { CheckContext } from './context.ts'
@@ -79,7 +79,7 @@ export async function waitForResults(
 /** The step fails if the time ran out, also for a caller that gets the results instead of an error. */
 function asWait(
   report: Report,
-  wait: (progress: (detail: string) => void) => Promise<CheckResult[]>,
+  wait: (progress: Progress) => Promise<CheckResult[]>,
 ): Promise<CheckResult[]> {
   let results: CheckResult[] = []
   const judged: Report = (event) =>
@@ -92,7 +92,7 @@ function asWait(
   })
 }
 
-const isMissing = ({ ok, note }: CheckResult): boolean => !ok || note === 'soon'
+export const isMissing = ({ ok, note }: CheckResult): boolean => !ok || note === 'soon'
 
 async function firstMissing(
   checks: readonly Check[],

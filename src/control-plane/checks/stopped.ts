@@ -1,6 +1,7 @@
 import { type ComponentName, isComponent, stoppedBy } from '../../core/quorum/components.ts'
 import { stoppedOnPurpose } from '../../state/store/heartbeats.ts'
 import type { CheckOutcome } from './check.ts'
+import { failed, warned } from './check.ts'
 import type { ApiContext } from './context.ts'
 
 /** Components that kubelet needs to report. On a master it reports to the apiserver on the same machine. */
@@ -32,5 +33,5 @@ export function withStopped(outcome: CheckOutcome, stopped: Stopped): CheckOutco
     ([machine, names]) => `; stopped on purpose on ${machine}: ${names.join(', ')}`,
   )
   const reason = `${outcome.reason}${named.join('')}`
-  return outcome.ok ? { ok: true, reason, note: 'warning' } : { ok: false, reason }
+  return outcome.ok ? warned(reason) : failed(reason)
 }

@@ -1,5 +1,5 @@
 import { isCordonedByHoldfast } from '../../kube/drain/cordon.ts'
-import { type Check, passed } from './check.ts'
+import { type Check, passed, warned } from './check.ts'
 import type { CheckContext } from './context.ts'
 
 /** The nodes that Holdfast has cordoned. */
@@ -31,7 +31,7 @@ export const nothingUnfinished: Check = {
     const left = [...(cordoned?.length ? [`Holdfast cordoned ${cordoned.join(', ')}`] : []), ...surplus]
     if (left.length === 0) return passed(cordoned ? 'none' : 'none in the cloud; the API does not answer')
     const remedy = `If no command is at work, repeat the last one, or run \`holdfast update cluster ${cluster.metadata.name}\``
-    return { ok: true, note: 'warning', reason: `${left.join('; ')}. ${remedy}` }
+    return warned(`${left.join('; ')}. ${remedy}`)
   },
 }
 

@@ -1,5 +1,6 @@
 import { renewMark } from '../../base/constants.ts'
 import { HoldfastError } from '../../base/errors.ts'
+import type { Progress } from '../../base/events.ts'
 import { untilClear } from '../../base/until.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
@@ -17,7 +18,7 @@ export async function follow(
   cloud: Cloud,
   { id }: Machine,
   missing: () => Promise<string | undefined>,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<void> {
   if ((await missing()) === undefined) return
   await (await cloud.host(id)).run(['systemctl', 'restart', 'holdfast-agent'])
@@ -31,11 +32,7 @@ export async function follow(
 }
 
 /** Asks a master's agent for new certificates, and waits for them. */
-export async function renewOn(
-  cloud: Cloud,
-  master: Machine,
-  progress: (detail: string) => void,
-): Promise<void> {
+export async function renewOn(cloud: Cloud, master: Machine, progress: Progress): Promise<void> {
   const { id } = master
   const before = new Map(
     (await certificatesOn(cloud, id)).filter(isOwn).map((file) => [file.path, first(file)]),

@@ -1,6 +1,6 @@
 import { ask, type Hello, helloShape, longestTaskMs, taskVersion } from '../../agent/tasks/protocol.ts'
 import type { Tasks } from '../../agent/tasks/tasks.ts'
-import { HoldfastError } from '../../base/errors.ts'
+import { HoldfastError, hasCode } from '../../base/errors.ts'
 import { type Host, HostCommandError } from '../../base/exec/host.ts'
 import { checked, FormatTooNewError } from '../../base/format.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
@@ -66,8 +66,7 @@ export function refuseLegacyAgents(machines: readonly Target[], what: string): v
   if (legacy) throw agentTooOld(legacy, what)
 }
 
-export const isAgentTooOld = (error: unknown): boolean =>
-  error instanceof HoldfastError && error.code === 'agent-too-old'
+export const isAgentTooOld = (error: unknown): boolean => hasCode(error, 'agent-too-old')
 
 function agentTooOld({ id, userData }: Target, what: string): HoldfastError {
   const cluster = userData?.cluster ?? 'NAME'

@@ -1,5 +1,6 @@
 import { componentVersions } from '../../assets/versions.ts'
 import { messageOf } from '../../base/errors.ts'
+import type { Progress } from '../../base/events.ts'
 import { isTooNew } from '../../base/format.ts'
 import { until } from '../../base/until.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
@@ -34,10 +35,7 @@ type ObservedSeats = Seats & { etcds: EtcdSurvey[] }
 export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Promise<DataSurvey> {
   const { cloud, cluster } = at
   const context = await openCheckContext(at)
-  const judge = async (
-    isLast: boolean,
-    progress: (detail: string) => void,
-  ): Promise<ObservedSeats | undefined> => {
+  const judge = async (isLast: boolean, progress: Progress): Promise<ObservedSeats | undefined> => {
     context.nextRound()
     try {
       const observed = await observeSeats(at, context, question)

@@ -7,7 +7,7 @@ import type { NamedObject, NodeData, OwnedClaim, StoredVolume, Unknown } from '.
 interface MachineEnds {
   machine: {
     id: string
-    hasRawDisks?: boolean | undefined
+    hasRawDisks?: boolean
     userData?: { settings?: { rawDisks?: readonly unknown[] } } | undefined
   }
   group: Pick<InstanceGroupSpec['spec'], 'rawDisks' | 'repair'> | undefined

@@ -1,4 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
+import type { Progress } from '../../base/events.ts'
 import { retry } from '../../base/until.ts'
 import type { Cluster, Operation } from '../../operations/operation.ts'
 import type { Declaration } from '../../spec/types.ts'
@@ -9,7 +10,7 @@ export interface Subject {
   cluster: Cluster
   /** The timeout for each wait of a step. */
   waitMs: number
-  progress: (detail: string) => void
+  progress: Progress
 }
 
 /** The same before the cluster is opened, or even created. */

@@ -25,7 +25,7 @@ export interface ApiTarget {
   proxy?: string
 }
 
-export type KubeconfigSource = ({ path: string } | { content: string }) & { proxy?: string | undefined }
+export type KubeconfigSource = ({ path: string } | { content: string }) & { proxy?: string }
 
 /**
  * @param context used instead of the current one

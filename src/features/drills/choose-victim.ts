@@ -14,14 +14,14 @@ export type Losses = ReadonlyMap<string, string>
 
 export interface Choice {
   /** A machine, a zone, `leader` or `follower`. */
-  on?: string | undefined
+  on?: string
   /** Without it, the first candidate is taken. */
-  random?: Random | undefined
+  random?: Random
   /** The address that the drill's client writes to. A machine that has it is never hit. */
-  spared?: string | undefined
+  spared?: string
   /** Also if the fault would cost the quorum, or the data of the machine that `on` names. */
-  force?: boolean | undefined
-  losses?: Losses | undefined
+  force?: boolean
+  losses?: Losses
 }
 
 export interface Victims {
@@ -91,7 +91,7 @@ function withoutLoss(
     'drill-refused',
     `Refusing to run ${drill.name} on ${cluster}: killing ${id} loses ${losses?.get(id)}${others}`,
     {
-      remedy: `To accept that loss, run \`holdfast drill run ${drill.name} --name ${cluster} --on ${id} --force\`.`,
+      remedy: `To accept that loss, run \`holdfast drill run ${drill.name} --cluster ${cluster} --on ${id} --force\`.`,
     },
   )
 }

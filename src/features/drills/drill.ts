@@ -16,12 +16,12 @@ import type { Bounds, Judgement, Verdict } from './verdict.ts'
 export interface DrillRequest {
   drill: Drill | 'random'
   /** A machine, a zone, `leader` or `follower`. Default: the drill's own target. */
-  on?: string | undefined
+  on?: string
   /** How long the fault lasts, or how long `random` starts new ones. */
-  forMs?: number | undefined
-  random?: Random | undefined
+  forMs?: number
+  random?: Random
   /** Wait a moment for full strength, as after another drill. */
-  waitsForStrength?: boolean | undefined
+  waitsForStrength?: boolean
 }
 
 /** What every drill needs. */
@@ -29,10 +29,8 @@ export interface DrillContext {
   cloud: Cloud
   cluster: string
   kubeconfig: KubeconfigSource
-  /** The kubeconfig context to use instead of the current one. */
-  kubeconfigContext?: string
   /** The address of a machine that the clients depend on, so it is never hit. Default: the kubeconfig's server. */
-  spared?: string | undefined
+  spared?: string
   observer: Observer
   injector: Injector
   /** The internal addresses of each Node. An existing host may be known by another one, which only SSH uses. */
@@ -46,13 +44,13 @@ export interface DrillContext {
   /** Saves which machines may have a fault. It is called before they get one. */
   remember?: (machines: string[]) => Promise<void>
   /** Adds clients that read, update and watch. */
-  consistency?: ConsistencyOptions | undefined
+  consistency?: ConsistencyOptions
   /** The user's own URL, which is measured too. */
-  probe?: URL | undefined
+  probe?: URL
   /** Inject the fault even if the cluster is not at full strength. */
   force?: boolean
   /** The URL of an application in the cluster. Its clients are measured too. */
-  application?: string | undefined
+  application?: string
   /** These replace the drill's own. */
   bounds?: Bounds
   timing?: Partial<DrillTiming>

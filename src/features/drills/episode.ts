@@ -71,7 +71,7 @@ export async function runEpisode(
   const healed = await asStep(report, 'drill-heal', 'Full strength again', (progress) =>
     waitForStrength(context, clients.load, { fault, sinceMs: endedMs, expected }, progress),
   )
-  return { episode, fault, endedMs, ...healed, ...(stoppedEarly ? { stoppedEarly } : {}) }
+  return { episode, fault, endedMs, ...healed, stoppedEarly }
 }
 
 /**

@@ -83,11 +83,11 @@ async function combine(answers: readonly Answer[]): Promise<EtcdStatus | undefin
         const isCutOff = leader !== undefined && own !== undefined && !isMember(own.status.leaderId)
         return { id, name, voter: !isLearner, ...reported, ...(isCutOff ? { isCutOff } : {}) }
       }),
-      ...(leader ? { leaderMachine: leader.machine } : {}),
+      leaderMachine: leader?.machine,
       ...(!leader && answers.some(({ status }) => isMember(status.leaderId))
         ? { hasSilentLeader: true }
         : {}),
-      ...(alarm ? { alarm } : {}),
+      alarm,
       highestIndex: Math.max(...answers.map(({ status }) => status.raftIndex)),
     }
   }

@@ -1,4 +1,5 @@
 import { cpus } from 'node:os'
+import type { Progress } from '../../base/events.ts'
 import { nowMs, sleep } from './clock.ts'
 import { type DrillContext, type DrillMoment, type DrillReport, timingOf } from './drill.ts'
 import type { LoadGenerator } from './load-generator.ts'
@@ -20,7 +21,7 @@ export async function waitForStrength(
   context: DrillContext,
   load: LoadGenerator,
   { fault, sinceMs, expected }: Healing,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<Pick<DrillReport, 'fullStrengthMs' | 'milestones' | 'missing' | 'cpuBusy'>> {
   const cpuBusy = watchCpus()
   const { fullStrengthTimeoutMs, observeEveryMs } = timingOf(context)

@@ -3,7 +3,7 @@ import { agentFiles, parseTaskAnswer } from '../../agent/tasks/protocol.ts'
 import { bundleAgent } from '../../assets/agent-bundle.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { checked } from '../../base/format.ts'
-import { number, object } from '../../base/shape.ts'
+import { number, struct } from '../../base/shape.ts'
 import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import { nowMs } from './clock.ts'
 import { type FaultOrder, faultFiles } from './faults/fault.ts'
@@ -49,7 +49,7 @@ export function openInjector(agents: Pick<MachineAgents, 'agentHost'>, cache: st
   return {
     async start(machine, order) {
       const answer = await ask(machine, 'start', order)
-      return nowMs() - checked(object<{ agoMs: number }>({ agoMs: number }), answer, machine).agoMs
+      return nowMs() - checked(struct({ agoMs: number }), answer, machine).agoMs
     },
     stop: async (machine) => void (await ask(machine, 'stop')),
   }

@@ -40,7 +40,6 @@ export interface LoadSnapshot {
   sent: number
   acknowledged: number
   failed: number
-  inFlight: number
   /** Number of successful writes in a row up to now. */
   inARow: number
   /** Includes the current gap. */
@@ -128,7 +127,7 @@ export function runSchedule(
       const answer = await send(name)
       const error =
         answer.status === 201 ? undefined : `status ${answer.status}: ${answer.body.slice(0, 200)}`
-      note({ ...base, endedMs: nowMs(), status: answer.status, ...(error ? { error } : {}) })
+      note({ ...base, endedMs: nowMs(), status: answer.status, error })
     } catch (error) {
       note({ ...base, endedMs: nowMs(), error: messageOf(error) })
     }
@@ -163,7 +162,6 @@ export function runSchedule(
       sent,
       acknowledged: acknowledgedCount,
       failed: records.length - acknowledgedCount,
-      inFlight: underWay.size,
       inARow,
       longestGapMs: result ? longestGapMs : Math.max(longestGapMs, nowMs() - lastSuccessMs),
       records,

@@ -26,10 +26,9 @@ export interface ObserverOptions {
   cloud: Pick<Cloud, 'observe' | 'endpointTargets'>
   cluster: string
   kubeconfig: KubeconfigSource
-  context?: string
   etcds: readonly EtcdName[]
   /** For all of them. */
-  etcdIdentity: EtcdIdentity & { proxy?: string | undefined }
+  etcdIdentity: EtcdIdentity & { proxy?: string }
   ownApiserver(master: Machine): Promise<OwnApiserver>
 }
 
@@ -44,7 +43,7 @@ const leasesSchema = z.object({
   ),
 })
 /** Each connection through a tunnel starts a process. */
-const limitFor = ({ proxy }: { proxy?: string | undefined }): number => (proxy ? 3000 : 1000)
+const limitFor = ({ proxy }: { proxy?: string }): number => (proxy ? 3000 : 1000)
 
 /**
  * Observes a cluster from outside: the cloud, its etcd clusters, the API and the load balancer. If the balancer does
@@ -52,7 +51,7 @@ const limitFor = ({ proxy }: { proxy?: string | undefined }): number => (proxy ?
  */
 export async function createObserver(options: ObserverOptions): Promise<Observer> {
   const { cloud, cluster, etcds, ownApiserver } = options
-  const target = await apiTarget(options.kubeconfig, options.context)
+  const target = await apiTarget(options.kubeconfig)
   const api = apiClient(target)
   const askEtcd = etcdProbe(options.etcdIdentity)
   const askWhetherReady = async (master: Machine): Promise<EndpointTarget> => ({
@@ -82,8 +81,8 @@ export async function createObserver(options: ObserverOptions): Promise<Observer
         inventory,
         etcds,
         etcd,
-        ...(leases ? { leases } : {}),
-        ...(endpoint ? { endpoint } : {}),
+        leases,
+        endpoint,
       }
     },
   }

@@ -9,7 +9,7 @@ import { drillNamespacePrefix } from './load-generator.ts'
 export interface OwnApiserver {
   address: string
   port: number
-  proxy?: string | undefined
+  proxy?: string
 }
 
 export interface ReadBackMaster extends OwnApiserver {

@@ -29,8 +29,8 @@ const maxRequests = 40_000
  */
 export async function runDrill(given: DrillContext, request: DrillRequest, report: Report): Promise<Outcome> {
   await refuseWhenWeak(given, request)
-  const { kubeconfig, kubeconfigContext: name, namespace = newNamespace() } = given
-  const target = await apiTarget(kubeconfig, name)
+  const { kubeconfig, namespace = newNamespace() } = given
+  const target = await apiTarget(kubeconfig)
   // It changes nothing, so a drill that finds no victim is refused before anything is created.
   await chooseEpisode(given, { ...request, random: undefined }, target)
   const cleanUps: (() => Promise<unknown>)[] = []
@@ -55,8 +55,7 @@ export async function runDrill(given: DrillContext, request: DrillRequest, repor
       given.watch?.({ ...moment, ...clients })
     }
     const context = { ...given, watch }
-    const names = { ...(name ? { context: name } : {}), namespace }
-    const load = await startLoadGenerator({ kubeconfig, ratePerSecond, maxRequests, ...names })
+    const load = await startLoadGenerator({ kubeconfig, ratePerSecond, maxRequests, namespace })
     cleanUps.push(load.stop)
     const { consistency } = context
     const slowed = consistency && { ...consistency, pauseMs: consistency.pauseMs * slowdown }

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../base/errors.ts'
+import { HoldfastError, hasCode } from '../../base/errors.ts'
 import { until } from '../../base/until.ts'
 import { type Drill, drills, usualBounds } from './catalog.ts'
 import { type Choice, chooseVictims, pick, refusal } from './choose-victim.ts'
@@ -16,7 +16,7 @@ type Setting = Pick<DrillContext, 'cluster' | 'cloud' | 'force' | 'bounds'> & Pi
 export const nameOf = ({ drill }: DrillRequest): string => (drill === 'random' ? drill : drill.name)
 
 export const isRefusal = (error: unknown): error is HoldfastError =>
-  error instanceof HoldfastError && ['drill-refused', 'drill-no-victim'].includes(error.code)
+  hasCode(error, 'drill-refused', 'drill-no-victim')
 
 /** What keeps a cluster from full strength, in words. Pure. */
 export function weaknessOf(observation: Observation): string | undefined {

@@ -21,7 +21,7 @@ export interface Placement {
   /** These members keep their copy, whatever the engine chooses. */
   held: readonly string[]
   /** If it is set, the engine chooses exactly these members, also while they are down. */
-  pinnedTo?: readonly string[] | undefined
+  pinnedTo?: readonly string[]
 }
 
 /** One probe may take two seconds, and the next begins a second after the last. */

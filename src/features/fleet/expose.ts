@@ -17,9 +17,9 @@ const onAws = {
 export interface Exposure {
   door: DoorKind
   /** The zone of Route 53 is private. */
-  isPrivate?: boolean | undefined
+  isPrivate?: boolean
   /** The objects of the version before. */
-  former?: readonly Manifest[] | undefined
+  former?: readonly Manifest[]
 }
 
 const isBalanced = (service: Manifest | undefined): boolean =>

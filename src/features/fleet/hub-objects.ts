@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { sha256Of } from '../../base/digest.ts'
 import { settlingMs } from './addresses.ts'
 import {
   baseProfile,
@@ -22,11 +22,10 @@ export interface Programs {
   /** The loop's bundle. */
   loop: string
   /** The labels of the nodes that have the images. Undefined if all have them. */
-  nodeSelector?: Record<string, string> | undefined
+  nodeSelector?: Record<string, string>
 }
 
-export const digestOf = (value: unknown): string =>
-  createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, 16)
+export const digestOf = (value: unknown): string => sha256Of(JSON.stringify(value)).slice(0, 16)
 
 const rbac = 'rbac.authorization.k8s.io'
 const engineGroups = ['config.projectsveltos.io', 'lib.projectsveltos.io']

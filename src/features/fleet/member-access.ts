@@ -7,7 +7,7 @@ export interface MemberAccess extends Endpoint {
   token: string
 }
 
-/** A hub that is down for longer needs `update fleet`. */
+/** A hub that is down for longer needs `fleet update`. */
 export const tokenLifeMs = 24 * 3_600_000
 const accounts = '/api/v1/namespaces/kube-system/serviceaccounts'
 const bindings = '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings'
@@ -128,4 +128,4 @@ export async function readAccesses(hub: KubeApi): Promise<Map<string, MemberAcce
 }
 
 export const apiThrough = ({ server, serverName, caPem, token }: MemberAccess, timeoutMs: number): KubeApi =>
-  kubeApi({ server, ...(serverName ? { serverName } : {}), ca: caPem, token, timeoutMs })
+  kubeApi({ server, serverName, ca: caPem, token, timeoutMs })

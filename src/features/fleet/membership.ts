@@ -69,7 +69,7 @@ function doorProblems(wanted: DeclaredFleet, former: DeclaredFleet | undefined, 
     return refuse('clients use the present addresses', 'First apply each application with `--expose none`.')
   if (kind === 'loopback' && !exposes(wanted)) return []
   if (kind === 'loopback' && traits.get(wanted.hub)?.isLocal === false)
-    return refuse('the fleet has none', `Run \`holdfast update fleet ${wanted.name}\` first. ${choices}`)
+    return refuse('the fleet has none', `Run \`holdfast fleet update ${wanted.name}\` first. ${choices}`)
   return members
     .filter((name) => traits.get(name)?.doors.includes(kind) === false)
     .flatMap((name) => refuse(`${doorNames[kind]} cannot lead to ${name}`, `Leave it out. ${choices}`))
@@ -79,7 +79,7 @@ function doorProblems(wanted: DeclaredFleet, former: DeclaredFleet | undefined, 
 export interface Endpoint {
   server: string
   /** The name in the server's certificate, if it is not the host in `server`. */
-  serverName?: string | undefined
+  serverName?: string
   caPem: string
 }
 

@@ -13,9 +13,9 @@ import type { App, DeclaredFleet } from './records.ts'
 /** What the user has accepted. */
 export interface Consent {
   /** An application may go on without data, which stays where it is. */
-  leaveDataBehind?: boolean | undefined
+  leaveDataBehind?: boolean
   /** Objects may be deleted although data goes with them. */
-  deleteData?: boolean | undefined
+  deleteData?: boolean
 }
 
 export interface AppLocations {

@@ -85,7 +85,7 @@ export function planFleet(
   const add = (action: FleetStep['action'], name: string, reason: string): number =>
     steps.push({ action, name, reason })
   if (observed.silent.has(hub)) {
-    const remedy = `Repair it, or name another cluster with \`holdfast update fleet ${fleet.name} --hub NAME\`.`
+    const remedy = `Repair it, or name another cluster with \`holdfast fleet update ${fleet.name} --hub NAME\`.`
     return { steps, problems: [error('hub', `${hub} does not answer: ${observed.silent.get(hub)}`, remedy)] }
   }
   if (!observed.isNetworkOpen) add('open-network', hub, 'let it connect to the members')
@@ -123,7 +123,7 @@ export function planFleet(
       warning(
         `member ${name}`,
         `it does not answer: ${observed.silent.get(name)}`,
-        `Once it does, run \`holdfast update fleet ${fleet.name} --yes\`.`,
+        `Once it does, run \`holdfast fleet update ${fleet.name} --yes\`.`,
       ),
     )
   for (const name of [...observed.apps.keys()].filter((one) => !fleet.apps.some((app) => app.name === one))) {

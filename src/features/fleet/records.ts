@@ -1,54 +1,10 @@
 import { HoldfastError } from '../../base/errors.ts'
-import { type Format, jsonFormat } from '../../base/format.ts'
-import { boolean, listOf, number, object, optional, string } from '../../base/shape.ts'
+import type { RecordOf } from '../../base/format.ts'
+import { structFormat } from '../../base/format.ts'
+import { boolean, listOf, number, object, optional, string, struct } from '../../base/shape.ts'
 import { isKey, keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
 import type { Manifest } from './manifest.ts'
-
-/** Several independent clusters, and the one that decides where applications run. */
-export interface Fleet {
-  name: string
-  hub: string
-  members: string[]
-  /** Members that should run no application. */
-  drained: string[]
-  /** A member is down after its API was silent for so long. */
-  downAfterMs: number
-  /** The members that Holdfast did not create. */
-  kubeconfigs?: ForeignMember[] | undefined
-  /** The front door is this address, which masters of the members share. */
-  address?: string | undefined
-  /** The front door is in this zone of Route 53. `owner` is random, and marks the fleet's records. */
-  dns?: { zone: string; owner: string } | undefined
-}
-
-/** Its credentials stay in the operator's file. */
-export interface ForeignMember {
-  member: string
-  path: string
-  context: string
-  server: string
-}
-
-/** A port of a Service that has one address for all members. */
-export interface Exposed {
-  namespace: string
-  service: string
-  port: number
-  frontPort: number
-}
-
-export interface App {
-  name: string
-  /** On how many members it runs. Undefined: on all. */
-  clusters?: number | undefined
-  /** Its owner lets it move although its data does not. */
-  allowsMoves?: boolean | undefined
-  /** The only members on which it may run, because they have its data. */
-  pinnedTo?: string[] | undefined
-  objects: Manifest[]
-  exposed: Exposed[]
-}
 
 export interface DeclaredFleet extends Fleet {
   apps: App[]
@@ -58,37 +14,50 @@ export interface DeclaredFleet extends Fleet {
 export const isForeign = ({ kubeconfigs = [] }: Fleet, name: string): boolean =>
   kubeconfigs.some(({ member }) => member === name)
 
-export const fleetFormat: Format<Fleet> = jsonFormat(
-  object<Fleet>({
-    name: string,
-    hub: string,
-    members: listOf(string),
-    drained: listOf(string),
-    downAfterMs: number,
-    kubeconfigs: optional(
-      listOf(object<ForeignMember>({ member: string, path: string, context: string, server: string })),
-    ),
-    address: optional(string),
-    dns: optional(object({ zone: string, owner: string })),
-  }),
-)
+/** Its credentials stay in the operator's file. */
+export type ForeignMember = ReturnType<typeof foreignMemberShape>
+const foreignMemberShape = struct({ member: string, path: string, context: string, server: string })
 
-export const appFormat: Format<App> = jsonFormat(
-  object<App>({
-    name: string,
-    clusters: optional(number),
-    allowsMoves: optional(boolean),
-    pinnedTo: optional(listOf(string)),
-    objects: listOf(
-      object<Manifest>({
-        apiVersion: string,
-        kind: string,
-        metadata: object<Pick<Manifest['metadata'], 'name'>>({ name: string }),
-      }),
-    ),
-    exposed: listOf(object<Exposed>({ namespace: string, service: string, port: number, frontPort: number })),
-  }),
-)
+/** Several independent clusters, and the one that decides where applications run. */
+export type Fleet = RecordOf<typeof fleetFormat>
+export const fleetFormat = structFormat({
+  name: string,
+  hub: string,
+  members: listOf(string),
+  /** Members that should run no application. */
+  drained: listOf(string),
+  /** A member is down after its API was silent for so long. */
+  downAfterMs: number,
+  /** The members that Holdfast did not create. */
+  kubeconfigs: optional(listOf(foreignMemberShape)),
+  /** The front door is this address, which masters of the members share. */
+  address: optional(string),
+  /** The front door is in this zone of Route 53. `owner` is random, and marks the fleet's records. */
+  dns: optional(struct({ zone: string, owner: string })),
+})
+
+/** A port of a Service that has one address for all members. */
+export type Exposed = ReturnType<typeof exposedShape>
+const exposedShape = struct({ namespace: string, service: string, port: number, frontPort: number })
+
+export type App = RecordOf<typeof appFormat>
+export const appFormat = structFormat({
+  name: string,
+  /** On how many members it runs. Undefined: on all. */
+  clusters: optional(number),
+  /** Its owner lets it move although its data does not. */
+  allowsMoves: optional(boolean),
+  /** The only members on which it may run, because they have its data. */
+  pinnedTo: optional(listOf(string)),
+  objects: listOf(
+    object<Manifest>({
+      apiVersion: string,
+      kind: string,
+      metadata: object<Pick<Manifest['metadata'], 'name'>>({ name: string }),
+    }),
+  ),
+  exposed: listOf(exposedShape),
+})
 
 /** Sorted. */
 export async function fleetNames(store: StateStore): Promise<string[]> {

@@ -9,15 +9,15 @@ import type { Registered } from './engine-api.ts'
 import { activePins, dataOf, needsPin } from './pins.ts'
 import type { App, DeclaredFleet } from './records.ts'
 
-/** What `get apps` and `validate fleet` say. Pure. */
+/** What `fleet apps` and `fleet validate` say. Pure. */
 
 export interface AppStatus {
   name: string
   clusters: number | 'all'
   /** What it would not have on another member. */
-  data?: string | undefined
+  data?: string
   /** The hub does not move it away from these members. */
-  pinnedTo?: readonly string[] | undefined
+  pinnedTo?: readonly string[]
   copies: { member: string; serves: boolean; why: string }[]
   addresses: { service: string; port: number; address: string }[]
   /** What keeps it from running as declared. */
@@ -137,7 +137,7 @@ export function memberStatuses(
     const known = registered.find((one) => one.name === member)
     if (silent.has(member)) return `${member} does not answer: ${silent.get(member)}`
     if (hubError) return ''
-    if (!known) return `the hub does not know ${member}. Run \`holdfast update fleet ${name} --yes\``
+    if (!known) return `the hub does not know ${member}. Run \`holdfast fleet update ${name} --yes\``
     return known.state === 'down' || !known.isReached ? `the hub does not reach ${member}` : ''
   }
   return members.map((member) => {
@@ -148,7 +148,7 @@ export function memberStatuses(
 
 export function fleetChecks(fleet: DeclaredFleet, facts: FleetFacts): CheckResult[] {
   const [{ name, hub, members, drained }, { hubError, apps, doorErrors, withoutImages = [] }] = [fleet, facts]
-  const lacking = `their images are missing on ${andList(withoutImages)}. Run \`holdfast update fleet ${name} --yes\``
+  const lacking = `their images are missing on ${andList(withoutImages)}. Run \`holdfast fleet update ${name} --yes\``
   const hubErrors = [hubError ?? [], withoutImages.length > 0 ? lacking : []].flat()
   const memberErrors = memberStatuses(fleet, facts).flatMap(({ reason }) => reason || [])
   const states = members.map((member) => (drained.includes(member) ? `${member} (drained)` : member))
@@ -174,7 +174,7 @@ export const pinCheck = 'pins'
 function pinChecks({ name, apps }: DeclaredFleet, observed: readonly AppStatus[]): CheckResult[] {
   const names = apps.filter(needsPin).map((app) => app.name)
   const loose = observed.filter((app) => names.includes(app.name) && !app.pinnedTo).map((app) => app.name)
-  const problem = `the hub may move ${andList(loose)} onto empty volumes. Run \`holdfast update fleet ${name} --yes\``
+  const problem = `the hub may move ${andList(loose)} onto empty volumes. Run \`holdfast fleet update ${name} --yes\``
   if (names.length === 0) return []
   return [
     result(pinCheck, 'Applications stay with their data', loose.length > 0 ? [problem] : [], andList(names)),

@@ -17,7 +17,7 @@ export interface FleetTraits {
   /** Its masters, if they are existing hosts. */
   masters: readonly HostSpec[]
   /** The address of those masters that survives the loss of one. */
-  sharedAddress?: string | undefined
+  sharedAddress?: string
 }
 
 /** Of a cluster that is known only by its kubeconfig. */

@@ -9,9 +9,9 @@ import type { Path, Position, YamlDocument } from '../../spec/yaml-source.ts'
 
 export interface TranslateOptions extends ImportContext {
   /** Fields without an equivalent that may be dropped. Parts of them that have one are still translated. */
-  ignore?: readonly string[] | undefined
+  ignore?: readonly string[]
   /** Takes the place of the name in the file, except in those of kops. */
-  name?: string | undefined
+  name?: string
 }
 
 type Type = 'text' | 'a number' | 'true or false' | 'a list' | 'a mapping'

@@ -72,10 +72,7 @@ const entryCalled = (entry: Field, name: string): Field => ({ ...called(entry, n
 const everyRole: Role[] = ['master', 'node']
 
 /** Those that apply to the role of a group. */
-function within<T extends { roles?: Role[] | undefined }>(
-  group: Field,
-  given: readonly Given<T>[] = [],
-): Given<T>[] {
+function within<T extends { roles?: Role[] }>(group: Field, given: readonly Given<T>[] = []): Given<T>[] {
   const role = roleNamed(roleNameOf(group))
   return given.filter(({ value }) => !role || (value.roles?.includes(role) ?? true))
 }

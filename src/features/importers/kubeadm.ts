@@ -69,7 +69,7 @@ export function fromKubeadm(documents: readonly YamlDocument[], options: Transla
       .problem(
         'warning',
         "kubeadm's configuration has no machines, so this is a local cluster with three masters and one worker",
-        'If the cluster is running, take it over with `holdfast adopt` instead.',
+        'If the cluster is running, take it over with `holdfast host adopt` instead.',
       ),
   ]
   const written = root.at('clusterName').text()

@@ -52,7 +52,7 @@ export function fromKubespray(document: YamlDocument, options: TranslateOptions)
       warning(
         '',
         'only the inventory is read, not group_vars or host_vars',
-        'Check the output of --dry-run. If the cluster is running, use `holdfast adopt` instead.',
+        'Check the output of --dry-run. If the cluster is running, use `holdfast host adopt` instead.',
       ),
       [],
     ],

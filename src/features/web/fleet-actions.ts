@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { messageOf } from '../../base/errors.ts'
-import { asStep } from '../../base/events.ts'
+import { asStep, type Progress } from '../../base/events.ts'
 import { until } from '../../base/until.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { setDrained } from '../fleet/operations/members.ts'
@@ -29,11 +29,7 @@ export const fleetTask = (fleet: string, { kind, member }: FleetAction): Task =>
   },
 })
 
-async function untilServing(
-  operation: Operation,
-  fleet: string,
-  progress: (detail: string) => void,
-): Promise<void> {
+async function untilServing(operation: Operation, fleet: string, progress: Progress): Promise<void> {
   async function serves(isLast: boolean): Promise<boolean> {
     if (operation.stop.aborted)
       throw new Error('Stopped waiting. The change is stored, and the hub carries it out.')

@@ -1,8 +1,10 @@
 import { randomBytes } from 'node:crypto'
-import { type Format, jsonFormat } from '../../base/format.ts'
-import { listOf, object, string } from '../../base/shape.ts'
+import type { RecordOf } from '../../base/format.ts'
+import { structFormat } from '../../base/format.ts'
+import { listOf, string } from '../../base/shape.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
+import { readRecord } from '../../state/store/store.ts'
 import { isKubeReason, type KubeApi } from './api.ts'
 import type { ClusterRoleBinding } from './objects.ts'
 
@@ -10,14 +12,8 @@ import type { ClusterRoleBinding } from './objects.ts'
  * Certificates cannot be revoked, but their group can lose its rights. A restore rolls back the binding in etcd, so the
  * state store keeps this record too.
  */
-interface Administrators {
-  group: string
-  revoked: string[]
-}
-
-const format: Format<Administrators> = jsonFormat(
-  object<Administrators>({ group: string, revoked: listOf(string) }),
-)
+type Administrators = RecordOf<typeof format>
+const format = structFormat({ group: string, revoked: listOf(string) })
 
 export interface AdministratorsScope {
   api: KubeApi
@@ -46,9 +42,7 @@ export async function readAdministrators(
   store: StateStore,
   cluster: string,
 ): Promise<Administrators | undefined> {
-  const key = keys.administrators(cluster)
-  const stored = await store.get(key)
-  return stored && format.parse(stored.value, key)
+  return readRecord(store, keys.administrators(cluster), format)
 }
 
 /** Records that only this group has rights. */

@@ -13,7 +13,7 @@ export interface KubeConnection extends KubeCredentials {
   /** The name in the server's certificate, if it is not the host in `server`. */
   serverName?: string
   /** URL of an HTTPS proxy. */
-  proxy?: string | undefined
+  proxy?: string
 }
 
 export interface Exchange {
@@ -141,6 +141,13 @@ export class KubeApiError extends HoldfastError {
 
 export const isKubeReason = (error: unknown, ...reasons: string[]): boolean =>
   error instanceof KubeApiError && reasons.includes(error.reason)
+
+/** For `catch`: throws all other errors again. */
+export const ignoreKubeReason =
+  (...reasons: string[]) =>
+  (error: unknown): void => {
+    if (!isKubeReason(error, ...reasons)) throw error
+  }
 
 /** From a Status object or any other response. */
 export function kubeApiError(status: number, text: string, where: string): KubeApiError {

@@ -137,7 +137,7 @@ export function kubeApi(connection: KubeConnection): KubeApi {
           method: 'GET',
           path: withQuery(path, query),
           ...limits,
-          ...(signal ? { signal } : {}),
+          signal,
         }
         await transport.pieces(request, reader.push)
         const { metadata } = reader.end() as { metadata?: { resourceVersion?: string; continue?: string } }
@@ -178,7 +178,7 @@ export function kubeApi(connection: KubeConnection): KubeApi {
             method: 'GET',
             path: withQuery(path, query),
             timeoutMs: (timeoutSeconds + 10) * 1000,
-            ...(options.signal ? { signal: options.signal } : {}),
+            signal: options.signal,
           },
           (line) => {
             const event = parseObject(line) as { type: string; object: T & { code?: number } }

@@ -3,7 +3,7 @@ import type { KubeApi } from './api.ts'
 
 export interface Warning {
   /** The object that `kubectl describe` shows it with. */
-  about: { kind: string; namespace?: string | undefined; name: string; uid: string }
+  about: { kind: string; namespace?: string; name: string; uid: string }
   reason: string
   message: string
 }

@@ -1,25 +1,17 @@
-import { listOf, number, object, optional, type Shape, string } from '../../base/shape.ts'
+import { listOf, number, optional, string, struct } from '../../base/shape.ts'
 import { balancerTimes as times, unprivilegedId } from './render.ts'
 
-/** One address of an application, and the same Service on each member of its fleet. */
-export interface Door {
-  frontPort: number
-  port: number
-  backends: Backend[]
-}
-
-export interface Backend {
-  member: string
-  address: string
+export type Backend = ReturnType<typeof backendShape>
+const backendShape = struct({
+  member: string,
+  address: string,
   /** Default: that of the Service. */
-  port?: number | undefined
-}
-
-export const doorShape: Shape<Door> = object<Door>({
-  frontPort: number,
-  port: number,
-  backends: listOf(object<Backend>({ member: string, address: string, port: optional(number) })),
+  port: optional(number),
 })
+
+/** One address of an application, and the same Service on each member of its fleet. */
+export type Door = ReturnType<typeof doorShape>
+export const doorShape = struct({ frontPort: number, port: number, backends: listOf(backendShape) })
 
 /** It is below the ports that the kernel gives to clients. */
 export const firstFrontPort = 18080

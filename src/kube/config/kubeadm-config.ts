@@ -9,10 +9,10 @@ export interface MasterFacts {
   nodeName: string
   zone: string
   address: string
-  providerId?: string | undefined
-  kubeletFlags?: Record<string, string> | undefined
+  providerId?: string
+  kubeletFlags?: Record<string, string>
   endpoint: { address: string; port: number }
-  tokenIssuer?: TokenIssuer | undefined
+  tokenIssuer?: TokenIssuer
   /** The resolv.conf that kubelet gives to pods. */
   resolvConf: string
   cgroupDriver: 'cgroupfs' | 'systemd'

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../../base/errors.ts'
+import type { Progress } from '../../base/events.ts'
 import { isKubeReason, KubeApiError } from '../api/api.ts'
 import { matches } from '../api/label-selector.ts'
 import { isReady, type Node, type PodDisruptionBudget } from '../api/objects.ts'
@@ -9,12 +10,12 @@ import { findHolds, findServedWebhooks, type ServedWebhook, serves } from './web
 
 export interface DrainOptions {
   /** Default: 15 minutes, as in kops. */
-  timeoutMs?: number | undefined
+  timeoutMs?: number
   /** The machine was broken before the drain, so the drain does not wait for its node to become ready. */
   isBroken?: boolean
   /** Ends the drain early. */
-  stop?: AbortSignal | undefined
-  progress: (detail: string) => void
+  stop?: AbortSignal
+  progress: Progress
   /** For tests. */
   clock?: { nowMs(): number; sleep(ms: number): Promise<unknown> }
 }
@@ -40,8 +41,8 @@ interface Drain {
   /** Pods that are terminating, and when they count as stuck. */
   terminating: Map<LeavingPod, number>
   isBroken: boolean
-  unreadySinceMs?: number | undefined
-  heldSinceMs?: number | undefined
+  unreadySinceMs?: number
+  heldSinceMs?: number
 }
 
 interface Waiting {

@@ -16,7 +16,7 @@ export interface Undeclared {
   mounts: readonly Pick<HostPathMount, 'hostPath' | 'mountPath'>[]
   kubernetesVersion: string
   /** The text of the file that `--authentication-config` names. */
-  authentication?: string | undefined
+  authentication?: string
 }
 
 /** How the settings change a component. A flag replaces all others with the same name. */

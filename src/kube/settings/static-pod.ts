@@ -5,14 +5,14 @@ import type { ComponentChange, Undeclared } from './component.ts'
 export interface StaticPod {
   spec: {
     containers: Container[]
-    volumes?: { name: string; hostPath?: { path: string; type?: string | undefined } }[]
+    volumes?: { name: string; hostPath?: { path: string; type?: string } }[]
   }
 }
 
 interface Container {
   command: string[]
   env?: { name: string; value?: string }[]
-  volumeMounts?: { name: string; mountPath: string; readOnly?: boolean | undefined }[]
+  volumeMounts?: { name: string; mountPath: string; readOnly?: boolean }[]
 }
 
 function argIn(word: string): Arg | undefined {

@@ -16,11 +16,11 @@ export interface MonitoringOptions {
   folder: string
   lastsMs: number
   /** Default: the file in this installation. */
-  runbookUrl?: string | undefined
+  runbookUrl?: string
   /** Lists the present masters, for a Prometheus that cannot ask Kubernetes. */
-  isStatic?: boolean | undefined
+  isStatic?: boolean
   /** Replaces files of the same names. */
-  force?: boolean | undefined
+  force?: boolean
 }
 
 const rbac = 'rbac.authorization.k8s.io'

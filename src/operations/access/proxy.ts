@@ -1,4 +1,4 @@
-import { parseIpv4 } from '../../spec/cidr.ts'
+import { sharesNetwork } from '../../spec/cidr.ts'
 
 type Environment = Record<string, string | undefined>
 
@@ -30,15 +30,10 @@ export const throughProxy = (url: string): Environment => ({
 export function goesToProxy(env: Environment, server: string): boolean {
   if (!env['HTTPS_PROXY'] && !env['https_proxy']) return false
   const { hostname, port } = new URL(server)
+  // Ranges in Go may have bits beyond their prefix.
   return !exceptions(env).some((entry) =>
-    entry.includes('/') ? isWithin(entry, hostname) : ['*', hostname, `${hostname}:${port}`].includes(entry),
+    entry.includes('/')
+      ? sharesNetwork(hostname, entry)
+      : ['*', hostname, `${hostname}:${port}`].includes(entry),
   )
-}
-
-/** Ranges in Go may have bits beyond their prefix. */
-function isWithin(range: string, address: string): boolean {
-  const [network = '', prefix] = range.split('/')
-  const size = 2 ** (32 - Number(prefix))
-  const [first, ip] = [parseIpv4(network), parseIpv4(address)]
-  return first !== undefined && ip !== undefined && Math.floor(first / size) === Math.floor(ip / size)
 }

@@ -1,4 +1,4 @@
-import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { hasCode, messageOf } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
 import { isTooNew } from '../../base/format.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
@@ -41,7 +41,7 @@ export async function backUpAfter(operation: Operation, cluster: Cluster, warnin
   try {
     await takeBackups(operation, cluster, ['main'], false)
   } catch (error) {
-    const message = `${warning}. Run \`holdfast etcd backup now ${cluster.name}\`. ${messageOf(error)}`
+    const message = `${warning}. Run \`holdfast backup create ${cluster.name}\`. ${messageOf(error)}`
     operation.report({ type: 'warning', message })
   }
 }
@@ -73,7 +73,7 @@ export async function listBackups(operation: Operation, cluster: string): Promis
       found.push(backup)
     } catch (error) {
       // A copy from another home has another key.
-      const hasOtherKey = error instanceof HoldfastError && error.code === 'backup-key-wrong'
+      const hasOtherKey = hasCode(error, 'backup-key-wrong')
       if (isTooNew(error)) warn({ id: backup.id, cluster, error })
       else found.push(hasOtherKey ? backup : { ...backup, damage: messageOf(error) })
     }

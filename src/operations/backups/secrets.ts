@@ -19,7 +19,7 @@ import type { Operation } from '../operation.ts'
 /** Where a backup is, and the file with its private key if that is not in this home. */
 export interface BackupAccess {
   source: BackupSource
-  keyFile?: string | undefined
+  keyFile?: string
 }
 
 /**

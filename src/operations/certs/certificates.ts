@@ -37,8 +37,9 @@ export async function listCertificates(cluster: Cluster): Promise<ListedCertific
 /** Gives the masters new certificates now, one master after the other. Kubelets renew their own. */
 export const renewCertificates = (operation: Operation, name: string): Promise<void> =>
   withLockedCluster(operation, name, async (cluster) => {
-    const { cloud } = cluster
-    const masters = (await cloud.observe(cluster.name)).machines.filter(({ role }) => role === 'master')
+    const masters = (await cluster.cloud.observe(cluster.name)).machines.filter(
+      ({ role }) => role === 'master',
+    )
     if (masters.length === 0) throw clusterNotMade(cluster.name)
     refuseLegacyAgents(masters, 'renew certificates on request')
     const controlPlane = await cluster.controlPlane()

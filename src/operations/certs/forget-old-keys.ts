@@ -1,4 +1,5 @@
-import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
 import type { Secret } from '../../kube/api/objects.ts'
 import type { ClusterPki } from '../../state/pki/cluster-pki.ts'
 import { keyIdIn, keyIdOf } from '../../state/pki/token-keys.ts'
@@ -27,10 +28,7 @@ export async function replaceOldTokens(api: KubeApi, { serviceAccount }: Cluster
         old.push(`/api/v1/namespaces/${metadata?.namespace}/secrets/${metadata?.name}`)
     },
   )
-  for (const path of old)
-    await api.patch(path, { data: { token: null } }).catch((error: unknown) => {
-      if (!isKubeReason(error, 'NotFound')) throw error
-    })
+  for (const path of old) await api.patch(path, { data: { token: null } }).catch(ignoreKubeReason('NotFound'))
 }
 
 /** metrics-server connects to kubelets, and reads their authority only when it starts. */

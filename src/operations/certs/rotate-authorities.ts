@@ -1,4 +1,4 @@
-import { asStep } from '../../base/events.ts'
+import { asStep, type Progress } from '../../base/events.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import { type CertificateFile, certificatesOn } from '../../control-plane/certificate-files.ts'
 import { follow } from '../../control-plane/seats/follow.ts'
@@ -108,7 +108,7 @@ async function carryOut(operation: Operation, cluster: Cluster, stage: RotationS
   const each = async (
     machines: readonly Machine[],
     title: string,
-    action: (machine: Machine, progress: (detail: string) => void) => Promise<void>,
+    action: (machine: Machine, progress: Progress) => Promise<void>,
   ): Promise<void> => {
     for (const machine of machines) {
       throwIfStopped(operation, cluster.name)

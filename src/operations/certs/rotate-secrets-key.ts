@@ -1,5 +1,5 @@
-import { createHash } from 'node:crypto'
-import { asStep } from '../../base/events.ts'
+import { sha256Of } from '../../base/digest.ts'
+import { asStep, type Progress } from '../../base/events.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import { follow } from '../../control-plane/seats/follow.ts'
 import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
@@ -68,7 +68,7 @@ const rotate = (operation: Operation, name: string): Promise<{ cluster: Cluster;
 async function useKeys(operation: Operation, cluster: Cluster, record: SecretsKeys): Promise<void> {
   const { declaration } = cluster
   const text = renderApiserverFiles(declaration.cluster, record)['encryption.json']
-  const digest = createHash('sha256').update(text).digest('hex')
+  const digest = sha256Of(text)
   const { cloud, masters } = await clusterMachines(cluster)
   for (const master of masters) {
     throwIfStopped(operation, cluster.name)
@@ -90,7 +90,7 @@ async function observeKeys(cloud: Cloud, { id }: Machine): Promise<{ digest: str
 }
 
 /** An apiserver writes a Secret with the current key even if nothing else changes. */
-async function writeAgain(api: KubeApi, progress: (detail: string) => void): Promise<number> {
+async function writeAgain(api: KubeApi, progress: Progress): Promise<number> {
   let written = 0
   for (let next: string | undefined = ''; next !== undefined; ) {
     const from: string = next && `&continue=${encodeURIComponent(next)}`

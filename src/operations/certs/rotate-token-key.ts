@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { asStep } from '../../base/events.ts'
+import { asStep, type Progress } from '../../base/events.ts'
 import { follow } from '../../control-plane/seats/follow.ts'
 import { meetAgent, runTask } from '../../control-plane/seats/machine-task.ts'
 import type { ComponentName } from '../../core/quorum/components.ts'
@@ -81,11 +81,7 @@ async function useKeys(
 }
 
 /** kubelet keeps a token for most of an hour, but forgets it when it restarts. Pods keep running. */
-async function renewPodTokens(
-  operation: Operation,
-  cluster: Cluster,
-  progress: (detail: string) => void,
-): Promise<void> {
+async function renewPodTokens(operation: Operation, cluster: Cluster, progress: Progress): Promise<void> {
   const { cloud, masters, workers } = await clusterMachines(cluster)
   for (const { id } of [...masters, ...workers]) {
     throwIfStopped(operation, cluster.name)

@@ -1,4 +1,5 @@
 import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
+import type { Progress } from '../../base/events.ts'
 import { retry, untilClear } from '../../base/until.ts'
 import type { ChartStep } from '../../core/steps.ts'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
@@ -12,7 +13,7 @@ import { HelmError, helmBinary, helmContext } from './helm.ts'
 import type { PlannedCharts } from './plan.ts'
 import { refuseLosses } from './refuse-losses.ts'
 
-export type ActOnChart = (step: ChartStep, progress: (detail: string) => void) => Promise<void>
+export type ActOnChart = (step: ChartStep, progress: Progress) => Promise<void>
 
 /** The machines of a new cluster on AWS take minutes. */
 const apiWaitMs = 15 * 60_000
@@ -26,7 +27,7 @@ export async function openCharts(
   operation: Operation,
   cluster: Cluster,
   planned: PlannedCharts,
-  { deletesData }: { deletesData?: boolean | undefined },
+  { deletesData }: { deletesData?: boolean },
 ): Promise<ActOnChart> {
   const { stop } = operation
   if (!planned.isUnobserved) await helmBinary(operation)
@@ -72,11 +73,7 @@ export async function openCharts(
 }
 
 /** It does not wait for nodes, which may need the chart. @throws HoldfastError `chart-failed` */
-async function untilApiAnswers(
-  operation: Operation,
-  cluster: Cluster,
-  progress: (detail: string) => void,
-): Promise<void> {
+async function untilApiAnswers(operation: Operation, cluster: Cluster, progress: Progress): Promise<void> {
   const obstacle = async (): Promise<string | undefined> => {
     throwIfStopped(operation, cluster.name)
     // A new apiserver answers before it has made its namespaces.

@@ -1,6 +1,7 @@
 import { HoldfastError, type Problem } from '../../base/errors.ts'
 import { foreignRelease, isUnfinished, type Release, whyOutdated } from '../../core/plan/charts.ts'
-import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { deployRelease, type HelmContext, removeRelease } from './helm.ts'
 import type { ResolvedChart } from './inputs.ts'
@@ -70,7 +71,5 @@ async function ensureNamespace(api: KubeApi, { namespace: name, preset }: Chart)
   }
   await api
     .create(path, { apiVersion: 'v1', kind: 'Namespace', metadata: { name, labels } })
-    .catch((error: unknown) => {
-      if (!isKubeReason(error, 'AlreadyExists')) throw error
-    })
+    .catch(ignoreKubeReason('AlreadyExists'))
 }

@@ -2,7 +2,8 @@ import { createHash } from 'node:crypto'
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseAllDocuments, stringify } from 'yaml'
-import { isErrno } from '../../base/errors.ts'
+import { sha256Of } from '../../base/digest.ts'
+import { ignoreErrno } from '../../base/errors.ts'
 import { isObject } from '../../base/shape.ts'
 import type { WantedRelease } from '../../core/plan/charts.ts'
 import type { Chart } from '../../spec/charts/types.ts'
@@ -22,7 +23,7 @@ export interface ResolvedChart {
   broken: string[]
 }
 
-const digest = (text: string): string => createHash('sha256').update(text).digest('hex').slice(0, 32)
+const digest = (text: string): string => sha256Of(text).slice(0, 32)
 
 /** An editor ends a file with a line break, which is not part of a password. */
 const withoutLineEnd = (text: string): string => /^(.*)\r?\n$/.exec(text)?.[1] ?? text
@@ -33,7 +34,7 @@ const withoutLineEnd = (text: string): string => /^(.*)\r?\n$/.exec(text)?.[1] ?
  */
 export function resolveChart(
   chart: Chart,
-  texts: Record<string, { text?: string | undefined }>,
+  texts: Record<string, { text?: string }>,
   folderDigest: string | undefined,
 ): ResolvedChart {
   const { namespace, name, path, repository, folder, version = '', valuesFrom = [] } = chart
@@ -128,9 +129,7 @@ export function withoutSecrets(output: string, secrets: readonly string[]): stri
  * no chart.
  */
 export async function digestOfFolder(folder: string): Promise<string | undefined> {
-  const chartFile = await stat(join(folder, 'Chart.yaml')).catch((error: unknown) =>
-    isErrno(error, 'ENOENT', 'ENOTDIR') ? undefined : Promise.reject(error),
-  )
+  const chartFile = await stat(join(folder, 'Chart.yaml')).catch(ignoreErrno('ENOENT', 'ENOTDIR'))
   if (!chartFile) return undefined
   const hash = createHash('sha256')
   const add = async (path: string): Promise<void> => {

@@ -44,7 +44,7 @@ export async function planCharts(
     endpoint,
     isCreated,
     stepsOnly,
-  }: { endpoint: Inventory['endpoint']; isCreated: boolean; stepsOnly?: boolean | undefined },
+  }: { endpoint: Inventory['endpoint']; isCreated: boolean; stepsOnly?: boolean },
 ): Promise<PlannedCharts> {
   const { resolve, problems } = await readCharts(operation, declaration)
   const wanted = resolve(endpoint).map((one) => one.wanted)

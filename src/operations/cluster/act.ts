@@ -1,3 +1,4 @@
+import type { Progress } from '../../base/events.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { Health } from '../../core/plan/health.ts'
 import { whyNoDrain } from '../../core/plan/roll.ts'
@@ -28,7 +29,7 @@ import { untilSpare } from './health.ts'
 export interface Subject {
   operation: Operation
   cluster: Cluster
-  drain?: DrainSettings | undefined
+  drain?: DrainSettings
   /** The cluster's health when the step was allowed to begin. */
   lastHealth?: () => Health | undefined
   /** The machines that were broken when the plan was made. */
@@ -36,10 +37,8 @@ export interface Subject {
   /** The whole plan. */
   steps?: readonly PlanStep[]
   storeSettings?: () => Promise<void>
-  actOnChart?: ActOnChart | undefined
+  actOnChart?: ActOnChart
 }
-
-type Progress = (detail: string) => void
 
 const quorumWaitMs = 60_000
 

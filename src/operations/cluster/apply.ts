@@ -1,4 +1,4 @@
-import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
 import { isChartStep } from '../../core/steps.ts'
 import { destinationOf } from '../../spec/backups.ts'
 import { ignoreNewer } from '../../state/backups/backup.ts'
@@ -29,11 +29,11 @@ const planAttempts = 5
 export interface ApplyOptions
   extends Pick<PlanOptions, 'replace' | 'former' | 'drain' | 'keepsDestination' | 'keepsCharts'> {
   /** Removes and upgrades charts even if that deletes data. */
-  deletesData?: boolean | undefined
+  deletesData?: boolean
   /** Ends once every check passes. A plan that replaces machines always waits for them. */
   wait?: boolean
   /** How long a new machine may take until every check passes again. Default 10 minutes. */
-  completeWithinMs?: number | undefined
+  completeWithinMs?: number
 }
 
 export interface Applied extends Plan {
@@ -172,7 +172,7 @@ async function untilComplete(cluster: string, waiting: Promise<unknown>): Promis
   try {
     await waiting
   } catch (error) {
-    if (!(error instanceof HoldfastError) || error.code !== 'checks-not-passed') throw error
+    if (!hasCode(error, 'checks-not-passed')) throw error
     throw new HoldfastError(
       'cluster-incomplete',
       `${cluster} is not complete, so nothing more is changed. ${messageOf(error)}`,

@@ -1,4 +1,4 @@
-import { HoldfastError, InvalidInputError, type Problem } from '../../base/errors.ts'
+import { HoldfastError, hasCode, InvalidInputError, type Problem } from '../../base/errors.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import { hasGroups } from '../../clouds/cloud.ts'
 import type { Inventory } from '../../core/inventory.ts'
@@ -67,7 +67,7 @@ async function deletionSteps(
     'hosts-not-ours',
     `Holdfast did not create the hosts of ${cluster} and deletes nothing there`,
     {
-      remedy: `To forget the cluster: \`holdfast release ${cluster}\`.`,
+      remedy: `To forget the cluster: \`holdfast host release ${cluster}\`.`,
       exitCode: 2,
     },
   )
@@ -116,7 +116,7 @@ async function observeOwn(
 
 const observeOrRefusal = (cloud: Cloud, cluster: string): Promise<Inventory | HoldfastError> =>
   cloud.observe(cluster).catch((error: unknown) => {
-    if (error instanceof HoldfastError && error.code === 'other-store') return error
+    if (hasCode(error, 'other-store')) return error
     throw error
   })
 

@@ -1,4 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
+import type { Progress } from '../../base/events.ts'
 import { rethrowTooNew } from '../../base/format.ts'
 import { untilClear } from '../../base/until.ts'
 import type { CheckResult } from '../../control-plane/checks/check.ts'
@@ -45,7 +46,7 @@ export const untilSpare = (
   operation: Operation,
   cluster: Cluster,
   machine: string,
-  { timeoutMs, progress }: { timeoutMs: number; progress: (detail: string) => void },
+  { timeoutMs, progress }: { timeoutMs: number; progress: Progress },
 ): Promise<void> =>
   withContext(cluster, async (context) => {
     const reason = await untilClear(

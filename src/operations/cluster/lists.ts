@@ -1,5 +1,5 @@
-import { HoldfastError, InvalidInputError, type Problem } from '../../base/errors.ts'
-import { isTooNew } from '../../base/format.ts'
+import { type HoldfastError, hasCode, InvalidInputError, type Problem } from '../../base/errors.ts'
+import { warning } from '../../base/problems.ts'
 import type { Inventory, Machine } from '../../core/inventory.ts'
 import { outdatedMachines } from '../../core/plan/machine-settings.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
@@ -37,16 +37,10 @@ export async function listClusters(
 }
 
 const isUnreadable = (error: unknown): error is HoldfastError =>
-  isTooNew(error) ||
-  error instanceof InvalidInputError ||
-  (error instanceof HoldfastError && error.code === 'store-corrupt')
+  error instanceof InvalidInputError || hasCode(error, 'format-too-new', 'store-corrupt')
 
-const damageOf = (cluster: string, { message, remedy }: HoldfastError): Problem => ({
-  severity: 'warning',
-  path: cluster,
-  message,
-  remedy: remedy ?? `\`holdfast get cluster ${cluster}\` says what is wrong.`,
-})
+const damageOf = (cluster: string, { message, remedy }: HoldfastError): Problem =>
+  warning(cluster, message, remedy ?? `\`holdfast get cluster ${cluster}\` says what is wrong.`)
 
 export async function listGroups(store: StateStore, cluster: string): Promise<InstanceGroupSpec[]> {
   return (await readDeclared(store, cluster)).declaration.groups
@@ -54,8 +48,7 @@ export async function listGroups(store: StateStore, cluster: string): Promise<In
 
 /** The cluster's resources in its cloud. */
 export async function listInventory(cluster: Cluster): Promise<Inventory> {
-  const { cloud } = cluster
-  return cloud.observe(cluster.name)
+  return cluster.cloud.observe(cluster.name)
 }
 
 /** A machine with its last heartbeat, if there is one. */

@@ -44,20 +44,20 @@ export interface Plan {
 
 export interface PlanOptions {
   /** Also replaces running machines with old settings. */
-  replace?: Replacements | undefined
+  replace?: Replacements
   /** Plans for a declaration that is not stored yet. */
-  change?: ((declaration: Declaration) => Declaration) | undefined
+  change?: (declaration: Declaration) => Declaration
   /** The declaration before a change that is stored already. It knows the groups that were removed. */
-  former?: Declaration | undefined
-  drain?: DrainSettings | undefined
+  former?: Declaration
+  drain?: DrainSettings
   /** Does not query the running cluster. Its state can change the steps, but never causes an error. */
   errorsOnly?: boolean
   /** Leaves out the problems that the cloud and the programs would find. Their checks open ports on hosts. */
   stepsOnly?: boolean
   /** For a restore: leaves the destination of backups and the texts of references as they are. */
-  keepsDestination?: boolean | undefined
+  keepsDestination?: boolean
   /** Leaves releases as they are, and does not read the references of charts. */
-  keepsCharts?: boolean | undefined
+  keepsCharts?: boolean
 }
 
 /** Compares the declaration with what exists. Changes nothing. */

@@ -1,4 +1,5 @@
 import { InvalidInputError, type Problem } from '../../base/errors.ts'
+import { error } from '../../base/problems.ts'
 import { compareVersions } from '../../core/plan/versions.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'
 import type { Cluster } from '../operation.ts'
@@ -39,8 +40,7 @@ export async function refuseUnsafeUpgrade(
   const controlPlane = await cluster.controlPlane()
   await controlPlane.checkUpgrade(version)
   if (force) return
-  const { cloud } = cluster
-  const { machines } = await cloud.observe(cluster.name)
+  const { machines } = await cluster.cloud.observe(cluster.name)
   const problems = new Map<string, Problem>()
   for (const master of machines.filter(({ role, state }) => role === 'master' && state === 'running')) {
     const api = kubeApi(await controlPlane.apiserver(master))
@@ -49,12 +49,14 @@ export async function refuseUnsafeUpgrade(
         if (compareVersions(used.removedIn, version) > 0) continue
         const path = `${used.group === '' ? '' : `${used.group}/`}${used.version}`
         const objects = await writtenThrough(api, path, used.resource)
-        problems.set(`${path} ${used.resource}`, {
-          severity: 'error',
-          path: `${used.resource} in ${path}`,
-          message: `Kubernetes ${used.removedIn} removes this API, and clients use it${objects.length > 0 ? ` for ${objects.join(', ')}` : ''}`,
-          remedy: 'Update these clients.',
-        })
+        problems.set(
+          `${path} ${used.resource}`,
+          error(
+            `${used.resource} in ${path}`,
+            `Kubernetes ${used.removedIn} removes this API, and clients use it${objects.length > 0 ? ` for ${objects.join(', ')}` : ''}`,
+            'Update these clients.',
+          ),
+        )
       }
     } finally {
       api.close()

@@ -41,7 +41,7 @@ export async function findTargets(
   if (unknown !== undefined) throw machineNotFound(unknown, names)
   if (!only || fitting.length > 1) {
     throw new HoldfastError('cluster-not-found', `There are several clusters: ${clusters.join(', ')}`, {
-      remedy: 'Name one with --name or in HOLDFAST_CLUSTER.',
+      remedy: 'Name one with --cluster or in HOLDFAST_CLUSTER.',
       exitCode: 2,
     })
   }

@@ -17,7 +17,7 @@ const limitMs = 10_000
 export async function listEvents(
   operation: Operation,
   cluster: string,
-  { sinceMs = Number.NEGATIVE_INFINITY }: { sinceMs?: number | undefined } = {},
+  { sinceMs = Number.NEGATIVE_INFINITY }: { sinceMs?: number } = {},
 ): Promise<ClusterEvent[]> {
   const { store } = operation
   const [journals, machines] = await within(
@@ -54,7 +54,7 @@ const everyMs = { fast: 1_000, slow: 5_000 }
 export async function* followEvents(
   operation: Operation,
   cluster: string,
-  options: { sinceMs?: number | undefined },
+  options: { sinceMs?: number },
 ): AsyncGenerator<ClusterEvent[]> {
   const { cloud } = await openCluster(operation, cluster)
   const pauseMs = cloud.limits.isSlow ? everyMs.slow : everyMs.fast

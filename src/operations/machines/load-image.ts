@@ -1,8 +1,8 @@
-import { createHash } from 'node:crypto'
 import { copyFile, link, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { pinnedImage } from '../../base/constants.ts'
-import { HoldfastError, isErrno } from '../../base/errors.ts'
+import { sha256Of } from '../../base/digest.ts'
+import { HoldfastError, ignoreErrno } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
 import { sha256OfFile } from '../../base/exec/local.ts'
 import { identityOf, isRunning } from '../../base/exec/process.ts'
@@ -20,7 +20,7 @@ export interface ImageSource {
   /** Path of the archive, if it is one. */
   path: string
   /** The image's name, for an archive that does not contain it. */
-  tag?: string | undefined
+  tag?: string
   /** The image is Holdfast's own and is in no registry, so kubelet must never remove it. */
   isOwn?: boolean
   onImported?: (machineId: string) => void
@@ -164,12 +164,10 @@ async function keep(
   name: string | undefined,
 ): Promise<void> {
   await syncPath(draft)
-  const family = createHash('sha256').update(images.join('\n')).digest('hex').slice(0, 16)
+  const family = sha256Of(images.join('\n')).slice(0, 16)
   const kept = `${family}-${(await sha256OfFile(draft)).slice(0, 16)}.tar`
   if (name !== undefined) await writeFile(join(folder, `${kept}.name`), name)
-  await link(draft, join(folder, kept)).catch((error: unknown) => {
-    if (!isErrno(error, 'EEXIST')) throw error
-  })
+  await link(draft, join(folder, kept)).catch(ignoreErrno('EEXIST'))
   const former = (await readdir(folder)).filter(
     (other) => other.startsWith(`${family}-`) && !other.startsWith(kept),
   )

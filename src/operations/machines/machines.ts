@@ -45,7 +45,7 @@ export async function findMachine(
     throw new InvalidInputError(
       `Several clusters have a machine "${name}": ${names}`,
       [],
-      'Name one with --name or in HOLDFAST_CLUSTER.',
+      'Name one with --cluster or in HOLDFAST_CLUSTER.',
     )
   }
   if (only) return only

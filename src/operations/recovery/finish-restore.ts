@@ -1,4 +1,4 @@
-import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import { retry, untilClear } from '../../base/until.ts'
@@ -106,8 +106,7 @@ async function keepRevoked(
 }
 
 async function admitNewMachines(operation: Operation, cluster: Cluster, api: KubeApi): Promise<void> {
-  const { cloud } = cluster
-  const unknown = new Set((await cloud.observe(cluster.name)).machines.map(({ id }) => id))
+  const unknown = new Set((await cluster.cloud.observe(cluster.name)).machines.map(({ id }) => id))
   await api.each('/api/v1/nodes', ({ metadata }) => unknown.delete(metadata?.name ?? ''))
   const changed = unknown.size > 0 ? await exemptJoining(api) : []
   if (changed.length === 0) return
@@ -141,8 +140,7 @@ async function onceItAnswers(
       await action(api)
     })
   const waitOptions = { timeoutMs: 2 * timeLimitMs(sizeBytes), everyMs: askEveryMs }
-  const isFinal = (error: unknown): boolean =>
-    operation.stop.aborted || (error instanceof HoldfastError && error.code === 'cluster-incomplete')
+  const isFinal = (error: unknown): boolean => operation.stop.aborted || hasCode(error, 'cluster-incomplete')
   await retry(attempt, waitOptions, isFinal).catch((error: unknown) => {
     throwIfStopped(operation, cluster.name)
     if (isFinal(error)) throw error

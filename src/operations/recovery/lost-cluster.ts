@@ -23,17 +23,17 @@ import { refuseNewerRecords } from '../records.ts'
 
 export interface RestoreOptions {
   /** A folder with backups at any level, or `s3://BUCKET/FOLDER`. Default: where the cluster kept them. */
-  folder?: string | undefined
+  folder?: string
   /** Of the bucket. */
-  endpoint?: string | undefined
-  region?: string | undefined
+  endpoint?: string
+  region?: string
   /** Default: the one that the cluster had. */
-  kubernetesVersion?: string | undefined
-  cluster?: string | undefined
+  kubernetesVersion?: string
+  cluster?: string
   /** The newest one of etcd `main` if it is not given. */
-  backup?: string | undefined
+  backup?: string
   /** The file with the private key, if it is not in this home. */
-  keyFile?: string | undefined
+  keyFile?: string
 }
 
 interface FoundBackup {
@@ -153,7 +153,7 @@ function bucketOf(
     )
   }
   if (cluster === undefined)
-    throw new InvalidInputError(`${folder} may have several clusters`, [], 'Choose one with --name.')
+    throw new InvalidInputError(`${folder} may have several clusters`, [], 'Choose one with --cluster.')
   const problem = endpoint === undefined ? undefined : endpointError(endpoint)
   if (problem)
     throw new InvalidInputError(
@@ -225,7 +225,7 @@ async function choose(operation: Operation, options: RestoreOptions): Promise<Ch
     throw new InvalidInputError(
       `${location} has backups of several clusters: ${clusters.join(', ')}`,
       [],
-      'Choose one with --name.',
+      'Choose one with --cluster.',
     )
   }
   const newer = main
@@ -239,7 +239,7 @@ export async function refuseExisting(store: StateStore, { cluster, id }: Backup)
   await refuseUnfinishedDeletion(store, cluster)
   if (!(await store.get(keys.clusterSpec(cluster))) || (await store.get(keys.restoring(cluster)))) return
   throw new HoldfastError('cluster-exists', `Cluster ${cluster} already exists`, {
-    remedy: `To put the backup's data into it, use \`holdfast etcd restore ${id} --name ${cluster}\`. To create it again, delete it first.`,
+    remedy: `To put the backup's data into it, use \`holdfast etcd restore ${id} --cluster ${cluster}\`. To create it again, delete it first.`,
     exitCode: 4,
   })
 }

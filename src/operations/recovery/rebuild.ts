@@ -37,7 +37,7 @@ export interface RebuildOptions {
   /** Where the backup is. Default: among the cluster's backups. */
   source?: BackupSource
   /** The private key for backups, if it is not in this home. */
-  keyFile?: string | undefined
+  keyFile?: string
 }
 
 /**

@@ -18,8 +18,8 @@ export async function recoverCluster(
   name: string,
   options: {
     from: string | undefined
-    gone?: readonly string[] | undefined
-    keyFile?: string | undefined
+    gone?: readonly string[]
+    keyFile?: string
     show: (survey: DataSurvey) => void
   },
 ): Promise<void> {

@@ -7,6 +7,7 @@ import type { Backup, OnNewer } from '../../state/backups/backup.ts'
 import { clusterNotMade } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { undoFormat } from '../../state/store/marks.ts'
+import { readRecord } from '../../state/store/store.ts'
 import { withAdministrators } from '../access/admin-entry.ts'
 import { takeBackups } from '../backups/backups.ts'
 import { backupsOf } from '../backups/store.ts'
@@ -19,11 +20,11 @@ import { checkRestorable, refuseNewerEtcd } from './restorable.ts'
 import { forgetFailedAttempt, generationsOf } from './unfinished.ts'
 
 export interface RestoreBackupOptions {
-  gone?: readonly string[] | undefined
+  gone?: readonly string[]
   /** The private key for backups, if it is not in this home. */
-  keyFile?: string | undefined
+  keyFile?: string
   /** Default: true. */
-  backUpFirst?: boolean | undefined
+  backUpFirst?: boolean
 }
 
 export interface RestorePlan {
@@ -56,7 +57,7 @@ export async function planRestore(
   const backup = listed.find((one) => one.id === id)
   if (!backup) {
     throw new HoldfastError('backup-not-found', `There is no backup ${id} of ${cluster.name}`, {
-      remedy: `\`holdfast etcd backups ${cluster.name}\` lists them.`,
+      remedy: `\`holdfast backup list ${cluster.name}\` lists them.`,
       exitCode: 2,
     })
   }
@@ -118,7 +119,7 @@ export async function restoreBackup(
 }
 
 const restoreCommand = (cluster: string, id: string): string =>
-  `holdfast etcd restore ${id} --name ${cluster} --yes`
+  `holdfast etcd restore ${id} --cluster ${cluster} --yes`
 
 /**
  * Backs up the current data, so that the restore can be undone. After an interrupted restore, the current data may
@@ -134,8 +135,7 @@ async function rememberPresent(
 ): Promise<string | undefined> {
   const { store, report } = operation
   const key = keys.undo(left.cluster)
-  const stored = await store.get(key)
-  const begun = stored && undoFormat.parse(stored.value, key)
+  const begun = await readRecord(store, key, undoFormat)
   const hasQuorum = left.etcds.every(({ quorum }) => quorum)
   if (!hasQuorum)
     report({ type: 'note', message: `etcd ${backup.etcd} has no quorum, so it is not backed up first.` })

@@ -9,6 +9,7 @@ import {
   rebuiltFormat,
   undoFormat,
 } from '../../state/store/marks.ts'
+import { readRecord } from '../../state/store/store.ts'
 import type { Operation } from '../operation.ts'
 
 /** The generations that a survey's decisions found. */
@@ -27,9 +28,7 @@ export async function readUnfinished(
   { store }: Operation,
   survey: DataSurvey,
 ): Promise<(Restored & Attempt) | undefined> {
-  const key = keys.rebuilt(survey.cluster)
-  const stored = await store.get(key)
-  const attempt = stored && rebuiltFormat.parse(stored.value, key)
+  const attempt = await readRecord(store, keys.rebuilt(survey.cluster), rebuiltFormat)
   return attempt && mayHaveExchanged(attempt, survey) ? attempt : undefined
 }
 

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { readFile, stat } from 'node:fs/promises'
-import { isErrno, messageOf, type Problem } from '../../base/errors.ts'
+import { ignoreErrno, messageOf, type Problem } from '../../base/errors.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
 import { blocker } from '../../base/problems.ts'
 import { decodeInput, inputLimits } from '../../spec/input.ts'
@@ -87,9 +87,7 @@ function withText(inputs: Record<string, Input>, key: string, text: string): Rec
 async function textAt(reference: Reference): Promise<string | undefined> {
   if ('fromEnv' in reference) return process.env[reference.fromEnv] || undefined
   const path = reference.fromFile
-  const found = await stat(path).catch((error: unknown) =>
-    isErrno(error, 'ENOENT', 'ENOTDIR') ? undefined : Promise.reject(error),
-  )
+  const found = await stat(path).catch(ignoreErrno('ENOENT', 'ENOTDIR'))
   if (!found) return undefined
   if (!found.isFile()) throw new Error('it is not a file')
   if (found.size > inputLimits.bytes) throw new Error('it is too large')

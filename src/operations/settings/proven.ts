@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { type Format, jsonFormat } from '../../base/format.ts'
+import { jsonFormat } from '../../base/format.ts'
 import { mapOf, object, objectWith } from '../../base/shape.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { fingerprintOf } from '../../spec/settings/of-group.ts'
@@ -26,7 +26,7 @@ interface Proven {
   inputs: Record<string, Input>
 }
 
-const provenFormat: Format<Proven> = jsonFormat(
+const provenFormat = jsonFormat(
   object<Proven>({ cluster: objectWith({}), groups: mapOf(objectWith({})), inputs: inputsShape }),
 )
 

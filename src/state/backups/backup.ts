@@ -35,7 +35,7 @@ export interface Backup {
   /** Taken on request, so it is never removed automatically. */
   manual: boolean
   /** The retention that the cluster declared. The newest backup's applies, even after the cluster is deleted. */
-  retention?: Retention | undefined
+  retention?: Retention
   /** The stored snapshot. Missing in version 1, whose snapshots are not encrypted. */
   encrypted?: Encrypted
   /** The destination that has a copy. Set only in lists. */

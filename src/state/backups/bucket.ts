@@ -1,11 +1,11 @@
-import { mkdtemp, rm, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { BucketOptions } from '../../base/aws/bucket.ts'
 import type { FileBody } from '../../base/aws/sign.ts'
 import { inBatches } from '../../base/batches.ts'
 import { sha256OfFile } from '../../base/exec/local.ts'
 import { parseJson } from '../../base/format.ts'
-import { makeFolder } from '../../base/system/files.ts'
+import { makeFolder, withTemporaryFolder } from '../../base/system/files.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import {
   type Backup,
@@ -100,15 +100,12 @@ export function backupsInBucket(objects: BucketObjects, scratch: string): Backup
 
   const withSnapshot: BackupStore['withSnapshot'] = async (backup, use) => {
     makeFolder(scratch)
-    const folder = await mkdtemp(join(scratch, 'backup-'))
-    const file = join(folder, filesOf(backup).snapshot)
-    try {
+    return withTemporaryFolder(join(scratch, 'backup-'), async (folder) => {
+      const file = join(folder, filesOf(backup).snapshot)
       const isThere = await objects.download(nameOf(backup, 'snapshot'), file, backup.sizeBytes)
       refuseUnless(backup, isThere ? await sha256OfFile(file) : undefined)
       return await use(file)
-    } finally {
-      await rm(folder, { recursive: true, force: true })
-    }
+    })
   }
 
   /** Infers the backups from their names. Only the newest record of each series is read, for its retention. */

@@ -4,12 +4,13 @@ import { join } from 'node:path'
 import { type BucketOptions, parseBucketUrl } from '../../base/aws/bucket.ts'
 import type { Credentials } from '../../base/aws/sign.ts'
 import { HoldfastError, isErrno, messageOf } from '../../base/errors.ts'
-import { type Format, jsonFormat } from '../../base/format.ts'
+import { jsonFormat } from '../../base/format.ts'
 import { object, optional, string } from '../../base/shape.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import type { DestinationSpec } from '../../spec/backups.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
+import { readRecord } from '../store/store.ts'
 import { backupsInBucket } from './bucket.ts'
 import { bucketObjects } from './bucket-objects.ts'
 import { backupsInFolder, noRoom } from './folder.ts'
@@ -22,10 +23,10 @@ type AccessKey = Pick<Credentials, 'accessKeyId' | 'secretAccessKey'>
  */
 export interface Destination extends DestinationSpec {
   /** Without it, machines use their role, and operators their own credentials. */
-  accessKey?: AccessKey | undefined
+  accessKey?: AccessKey
 }
 
-export const destinationFormat: Format<Destination> = jsonFormat(
+export const destinationFormat = jsonFormat(
   object<Destination>({
     url: string,
     endpoint: optional(string),
@@ -35,9 +36,7 @@ export const destinationFormat: Format<Destination> = jsonFormat(
 )
 
 export async function readDestination(store: StateStore, cluster: string): Promise<Destination | undefined> {
-  const key = keys.backupDestination(cluster)
-  const stored = await store.get(key)
-  return stored && destinationFormat.parse(stored.value, key)
+  return readRecord(store, keys.backupDestination(cluster), destinationFormat)
 }
 
 /** How this process reaches S3 if the destination does not say. */

@@ -1,6 +1,6 @@
 import { constants, copyFile, link, rm, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { HoldfastError, isErrno } from '../../base/errors.ts'
+import { HoldfastError, ignoreErrno, isErrno } from '../../base/errors.ts'
 import { sha256OfFile } from '../../base/exec/local.ts'
 import { parseJson } from '../../base/format.ts'
 import { isObject } from '../../base/shape.ts'
@@ -156,9 +156,6 @@ export function noRoom(location: string, error: unknown): HoldfastError | undefi
 }
 
 async function verify(backup: Backup, file: string): Promise<void> {
-  const found = await sha256OfFile(file).catch((error: unknown) => {
-    if (isErrno(error, 'ENOENT')) return undefined
-    throw error
-  })
+  const found = await sha256OfFile(file).catch(ignoreErrno('ENOENT'))
   refuseDamagedFile(backup, found, file)
 }

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../base/errors.ts'
+import { hasCode } from '../../base/errors.ts'
 import { isTooNew } from '../../base/format.ts'
 import { type Backup, byAge } from './backup.ts'
 import type { BackupStore } from './store.ts'
@@ -30,7 +30,7 @@ export function mirrored(
   /** If the copy fails too, the first error is thrown. */
   const orCopy = <T>(attempt: Promise<T>, fromCopy: () => Promise<T>, hasBegun = () => false): Promise<T> =>
     attempt.catch((error: unknown) => {
-      if (hasBegun() || !(error instanceof HoldfastError && error.code === 'backup-damaged')) throw error
+      if (hasBegun() || !hasCode(error, 'backup-damaged')) throw error
       return fromCopy().catch((later: unknown) => Promise.reject(hasBegun() ? later : error))
     })
 

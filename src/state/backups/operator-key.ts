@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { link, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError, isErrno } from '../../base/errors.ts'
+import { HoldfastError, ignoreErrno, isErrno } from '../../base/errors.ts'
 import type { Report } from '../../base/events.ts'
 import { readIfThere, writeDurably } from '../../base/system/files.ts'
 import type { Home } from '../../base/system/home.ts'
@@ -25,9 +25,7 @@ export async function backupPublicKey(
   await writeDurably(draft, await writeKeyFile(former ?? createSealingKey()))
   try {
     // Another process may have created one at the same time. The first one counts.
-    await link(draft, privateFile(home)).catch((error: unknown) => {
-      if (!isErrno(error, 'EEXIST')) throw error
-    })
+    await link(draft, privateFile(home)).catch(ignoreErrno('EEXIST'))
   } finally {
     await rm(draft)
   }

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../base/errors.ts'
-import { jsonFormat } from '../../base/format.ts'
-import { mapOf, object, string } from '../../base/shape.ts'
+import { structFormat } from '../../base/format.ts'
+import { mapOf, string } from '../../base/shape.ts'
 import { isNewerSeal, openVersion1 } from '../legacy.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
@@ -18,9 +18,7 @@ export type ClusterState = Record<string, string>
 const parts = ['cluster.yaml', 'groups/', 'pki/', 'etcd/', 'seats/', 'settings/']
 
 /** `backup` ties the copy to one snapshot. */
-const copyFormat = jsonFormat(
-  object<{ backup: string; records: ClusterState }>({ backup: string, records: mapOf(string) }),
-)
+const copyFormat = structFormat({ backup: string, records: mapOf(string) })
 
 export async function readState(store: StateStore, cluster: string): Promise<ClusterState> {
   const prefix = keys.cluster(cluster)

@@ -51,6 +51,6 @@ export function refuseDamaged({ id, cluster, sha256 }: Backup, found: string | u
   if (found === sha256) return
   const what = found === undefined ? 'has no snapshot' : 'is damaged: its checksum does not match'
   throw new HoldfastError('backup-damaged', `Backup ${id} of ${cluster} ${what} (${at})`, {
-    remedy: `Use another one. \`holdfast etcd backups ${cluster}\` lists them.`,
+    remedy: `Use another one. \`holdfast backup list ${cluster}\` lists them.`,
   })
 }

@@ -1,6 +1,6 @@
 import { rm, rmdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { isErrno } from '../../base/errors.ts'
+import { ignoreErrno } from '../../base/errors.ts'
 import { type Format, jsonFormat } from '../../base/format.ts'
 import { object, string } from '../../base/shape.ts'
 import { makeFolder, readIfThere, writeDurably } from '../../base/system/files.ts'
@@ -104,11 +104,7 @@ export const credentialsFolder = (home: Home, cluster: string): string =>
 export async function forgetCredentials(home: Home, cluster: string): Promise<void> {
   const folder = credentialsFolder(home, cluster)
   await rm(folder, { recursive: true, force: true })
-  try {
-    await rmdir(dirname(folder))
-  } catch (error) {
-    if (!isErrno(error, 'ENOENT', 'ENOTEMPTY', 'EEXIST')) throw error
-  }
+  await rmdir(dirname(folder)).catch(ignoreErrno('ENOENT', 'ENOTEMPTY', 'EEXIST'))
 }
 
 /** Readable by the owner only. */

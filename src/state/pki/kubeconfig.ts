@@ -10,12 +10,12 @@ export interface KubeconfigInput {
   /** For example `https://10.1.0.2:6443`. */
   server: string
   /** The name in the server's certificate, if it is not the host in `server`. */
-  certificateName?: string | undefined
+  certificateName?: string
   caPem: string
   certPem: string
   keyPem: string
   /** A proxy for this server alone. */
-  proxyUrl?: string | undefined
+  proxyUrl?: string
   /** Name of the user entry. */
   user: string
   /** Name of the context, which is also the current one. */

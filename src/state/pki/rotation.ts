@@ -2,6 +2,7 @@ import { type Format, jsonFormat } from '../../base/format.ts'
 import { isObject, object, oneOf, string } from '../../base/shape.ts'
 import { type AuthorityName, keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
+import { readRecord } from '../store/store.ts'
 import { type CertificatePair, certificatesIn, createAuthority, crossSign } from './certificates.ts'
 
 /** A certificate authority, and the other authorities that its cluster trusts at the moment. */
@@ -106,8 +107,7 @@ export async function readRotation(
   store: Pick<StateStore, 'get'>,
   cluster: string,
 ): Promise<Rotation | undefined> {
-  const stored = await store.get(keys.rotation(cluster))
-  return stored && rotationFormat.parse(stored.value, keys.rotation(cluster))
+  return readRecord(store, keys.rotation(cluster), rotationFormat)
 }
 
 type Authorities = Readonly<Record<AuthorityName, Omit<Authority, 'trustedPem'>>>

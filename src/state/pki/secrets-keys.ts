@@ -1,5 +1,6 @@
-import { createHash, randomBytes } from 'node:crypto'
-import { type Format, jsonFormat } from '../../base/format.ts'
+import { randomBytes } from 'node:crypto'
+import { sha256Of } from '../../base/digest.ts'
+import { jsonFormat } from '../../base/format.ts'
 import { boolean, listOf, object, oneOf, optional, type Shape, ShapeError, string } from '../../base/shape.ts'
 import { keys as storeKeys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
@@ -29,8 +30,7 @@ export function createSecretsKey(): SecretsKey {
   return { name: nameOf(secret), secret }
 }
 
-const nameOf = (secret: string): string =>
-  `key-${createHash('sha256').update(Buffer.from(secret, 'base64')).digest('hex').slice(0, 16)}`
+const nameOf = (secret: string): string => `key-${sha256Of(Buffer.from(secret, 'base64')).slice(0, 16)}`
 
 const intactKey: Shape<SecretsKey> = (value, path) => {
   const key = object<SecretsKey>({ name: string, secret: string })(value, path)
@@ -44,7 +44,7 @@ const someKeys: Shape<SecretsKey[]> = (value, path) => {
   return keys
 }
 
-export const secretsKeysFormat: Format<SecretsKeys> = jsonFormat(
+export const secretsKeysFormat = jsonFormat(
   object<SecretsKeys>({ keys: someKeys, encrypts: boolean, rotation: optional(oneOf('trust', 'sign')) }),
 )
 

@@ -10,7 +10,7 @@ export interface StoreIdentity {
   group: string
   machineId: string
   /** Masters only. */
-  seat?: string | undefined
+  seat?: string
 }
 
 /** `create` is a write with `ifAbsent`. Whoever may write may also create. */

@@ -1,11 +1,12 @@
-import { type Format, jsonFormat } from '../../base/format.ts'
+import { jsonFormat } from '../../base/format.ts'
 import { listOf, number, object, oneOf, optional, string } from '../../base/shape.ts'
 import type { Genesis, MemberRecord, SeatRecord, Stamp } from '../../core/quorum/records.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { keys } from './keys.ts'
 import type { StateStore } from './store.ts'
+import { readRecord } from './store.ts'
 
-export const genesisFormat: Format<Genesis> = jsonFormat(
+export const genesisFormat = jsonFormat(
   object<Genesis>({
     uuid: string,
     generation: number,
@@ -22,7 +23,7 @@ const member = object<MemberRecord>({
   epoch: number,
 })
 
-export const seatFormat: Format<SeatRecord> = jsonFormat(
+export const seatFormat = jsonFormat(
   object<SeatRecord>({
     seat: string,
     group: string,
@@ -36,7 +37,7 @@ export const seatFormat: Format<SeatRecord> = jsonFormat(
   }),
 )
 
-export const stampFormat: Format<Stamp> = jsonFormat(
+export const stampFormat = jsonFormat(
   object<Stamp>({
     uuid: string,
     etcd: string,
@@ -57,9 +58,7 @@ export async function readGenesis(
   cluster: string,
   etcd: EtcdName,
 ): Promise<Genesis | undefined> {
-  const key = keys.genesis(cluster, etcd)
-  const stored = await store.get(key)
-  return stored && genesisFormat.parse(stored.value, key)
+  return readRecord(store, keys.genesis(cluster, etcd), genesisFormat)
 }
 
 /** Every seat that has a record. */

@@ -1,5 +1,5 @@
-import { type Format, isTooNew, jsonFormat } from '../../base/format.ts'
-import { isObject, listOf, object } from '../../base/shape.ts'
+import { isTooNew, structFormat } from '../../base/format.ts'
+import { isObject, listOf } from '../../base/shape.ts'
 import { keys } from './keys.ts'
 import type { StateStore } from './store.ts'
 
@@ -48,9 +48,9 @@ function parseEvent(value: unknown): AgentEvent[] {
   ]
 }
 
-export const eventsFormat: Format<{ events: AgentEvent[] }> = jsonFormat(
-  object({ events: (value, path) => listOf(parseEvent)(value, path).flat().slice(-eventsPerMachine) }),
-)
+export const eventsFormat = structFormat({
+  events: (value, path) => listOf(parseEvent)(value, path).flat().slice(-eventsPerMachine),
+})
 
 /** No events if the text is damaged or comes from a newer release: that must not hide those of other machines. */
 export function eventsIn(text: string | undefined): AgentEvent[] {

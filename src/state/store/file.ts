@@ -1,8 +1,7 @@
-import type { Dirent } from 'node:fs'
 import { open, opendir, readdir, readFile, rename, rmdir, unlink } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { HoldfastError, isErrno } from '../../base/errors.ts'
+import { HoldfastError, ignoreErrno, isErrno } from '../../base/errors.ts'
 import { folderError, makeFolder, syncPath } from '../../base/system/files.ts'
 import { withHostLock } from '../../base/system/host-lock.ts'
 import { refusedToUser } from '../../base/system/permission.ts'
@@ -139,14 +138,10 @@ export function openFileStore(place: string): StateStore {
 }
 
 async function walk(root: string, folder: string, found: string[]): Promise<void> {
-  let entries: Dirent[]
-  try {
-    entries = await readdir(join(root, folder), { withFileTypes: true })
-  } catch (error) {
-    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return
-    throw error
-  }
-  for (const entry of entries) {
+  const entries = await readdir(join(root, folder), { withFileTypes: true }).catch(
+    ignoreErrno('ENOENT', 'ENOTDIR'),
+  )
+  for (const entry of entries ?? []) {
     if (entry.name.startsWith('.')) continue
     if (entry.isDirectory()) await walk(root, `${folder}${entry.name}/`, found)
     else if (entry.isFile()) found.push(`${folder}${entry.name}`)
@@ -154,22 +149,13 @@ async function walk(root: string, folder: string, found: string[]): Promise<void
 }
 
 async function readIfThere(path: string): Promise<Buffer | undefined> {
-  try {
-    return await readFile(path)
-  } catch (error) {
-    // A folder with that name is not a key either: `a` next to `a/b`.
-    if (isErrno(error, 'ENOENT', 'ENOTDIR', 'EISDIR')) return undefined
-    throw error
-  }
+  // A folder with that name is not a key either: `a` next to `a/b`.
+  return await readFile(path).catch(ignoreErrno('ENOENT', 'ENOTDIR', 'EISDIR'))
 }
 
 /** A store that does not exist yet is empty. A file in its place, or above it, is a mistake. */
 async function requireNoFile(root: string): Promise<void> {
-  try {
-    await (await opendir(root)).close()
-  } catch (error) {
-    if (!isErrno(error, 'ENOENT')) throw error
-  }
+  await (await opendir(root).catch(ignoreErrno('ENOENT')))?.close()
 }
 
 /** Creates `path` (0700) and missing folders above it, and syncs the folders with new entries. */

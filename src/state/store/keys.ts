@@ -75,10 +75,10 @@ export const keys = {
   fleetSpec: (fleet: string) => `fleet_${fleet}/fleet.json`,
   app: (fleet: string, app: string) => `fleet_${fleet}/apps/${app}.json`,
   frontDoor: (fleet: string) => `fleet_${fleet}/front-door.json`,
-  /** Exists from a restore of the hub until `update fleet` has emptied it. */
+  /** Exists from a restore of the hub until `fleet update` has emptied it. */
   restoredHub: (fleet: string) => `fleet_${fleet}/restored-hub.json`,
   apps: (fleet: string) => `fleet_${fleet}/apps/`,
-  /** The folder of the lock that one `upgrade fleet` holds from start to end, without a slash. */
+  /** The folder of the lock that one `fleet upgrade` holds from start to end, without a slash. */
   fleetUpgrade: (fleet: string) => `fleet_${fleet}/upgrade`,
   /** Exists until the cluster that is being upgraded is back in its fleet. */
   upgradeTurn: (fleet: string) => `fleet_${fleet}/upgrade/turn.json`,

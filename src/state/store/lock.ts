@@ -1,11 +1,9 @@
 import { randomUUID } from 'node:crypto'
-import { jsonFormat } from '../../base/format.ts'
-import { object, optional, string } from '../../base/shape.ts'
+import { structFormat } from '../../base/format.ts'
+import { optional, string } from '../../base/shape.ts'
 import { type StateStore, StoreConflictError } from './store.ts'
 
-const lockFormat = jsonFormat(
-  object<{ holder: string; nonce?: string }>({ holder: string, nonce: optional(string) }),
-)
+const lockFormat = structFormat({ holder: string, nonce: optional(string) })
 
 export interface LockOptions {
   /** Who wants the lock. Others see this and pass it to `stateOf`. */

@@ -1,12 +1,13 @@
-import { type Format, jsonFormat } from '../../base/format.ts'
+import type { RecordOf } from '../../base/format.ts'
+import { jsonFormat, structFormat } from '../../base/format.ts'
 import { boolean, listOf, number, object, optional, string } from '../../base/shape.ts'
 import type { EtcdName } from '../../spec/types.ts'
 
 /** `CLUSTER/deletion.json`. Only its existence matters. */
-export const deletionFormat: Format<object> = jsonFormat(object<object>({}))
+export const deletionFormat = jsonFormat(object<object>({}))
 
 /** `CLUSTER/restoring.json`: the backup from which the cluster is being created again. */
-export const restoringFormat: Format<{ backup: string }> = jsonFormat(object({ backup: string }))
+export const restoringFormat = structFormat({ backup: string })
 
 /** By etcd: the generation that a restore or recovery founds. */
 export type Generations = { [etcd in EtcdName]?: number | undefined }
@@ -14,20 +15,18 @@ export type Generations = { [etcd in EtcdName]?: number | undefined }
 /** A mark that is written before any data is exchanged. */
 export interface Attempt {
   /** They tell whether the attempt got as far as the exchange. Earlier releases did not record them. */
-  generations?: Generations | undefined
+  generations?: Generations
 }
 
 const generations = optional(object<Generations>({ main: optional(number), events: optional(number) }))
 
 interface Undo extends Attempt {
   backup: string
-  before?: string | undefined
+  before?: string
 }
 
 /** `CLUSTER/undo.json`: the backup that `etcd restore` is putting in place, and the one that it took before. */
-export const undoFormat: Format<Undo> = jsonFormat(
-  object<Undo>({ backup: string, before: optional(string), generations }),
-)
+export const undoFormat = jsonFormat(object<Undo>({ backup: string, before: optional(string), generations }))
 
 /** The data that a restore or recovery gives etcd `main`. */
 export interface Restored {
@@ -37,29 +36,21 @@ export interface Restored {
 }
 
 /** `CLUSTER/rebuilt.json`. */
-export const rebuiltFormat: Format<Restored & Attempt> = jsonFormat(
+export const rebuiltFormat = jsonFormat(
   object<Restored & Attempt>({ isCurrent: boolean, sizeBytes: number, generations }),
 )
 
 /** `CLUSTER/local-home.json`: the home whose local cloud has the machines. */
-export const localHomeFormat: Format<{ home: string }> = jsonFormat(object({ home: string }))
+export const localHomeFormat = structFormat({ home: string })
 
-export interface RunningDrill {
-  drill: string
-  /** Its workload's namespace, which also tells one run from another. */
-  namespace: string
-  /** Machines that may have a fault. */
-  machines: string[]
-  /** `drill stop` is running. */
-  isStopped?: boolean | undefined
-}
-
+export type RunningDrill = RecordOf<typeof drillFormat>
 /** `CLUSTER/drill.json`. */
-export const drillFormat: Format<RunningDrill> = jsonFormat(
-  object<RunningDrill>({
-    drill: string,
-    namespace: string,
-    machines: listOf(string),
-    isStopped: optional(boolean),
-  }),
-)
+export const drillFormat = structFormat({
+  drill: string,
+  /** Its workload's namespace, which also tells one run from another. */
+  namespace: string,
+  /** Machines that may have a fault. */
+  machines: listOf(string),
+  /** `drill stop` is running. */
+  isStopped: optional(boolean),
+})

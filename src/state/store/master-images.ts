@@ -1,12 +1,8 @@
-import { type Format, jsonFormat } from '../../base/format.ts'
-import { listOf, object, string } from '../../base/shape.ts'
+import { structFormat } from '../../base/format.ts'
+import { listOf, string } from '../../base/shape.ts'
 
 /** Image archives that every new master downloads from its cloud and imports. A fleet's hub has its engine here. */
-export interface MasterImages {
+export const masterImagesFormat = structFormat({
   /** SHA-256, hexadecimal. */
-  archives: string[]
-}
-
-export const masterImagesFormat: Format<MasterImages> = jsonFormat(
-  object<MasterImages>({ archives: listOf(string) }),
-)
+  archives: listOf(string),
+})

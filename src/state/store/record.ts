@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { sha256Of } from '../../base/digest.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { refuseNewer } from '../../base/format.ts'
 import type { Stored } from './store.ts'
@@ -35,5 +35,4 @@ export function decodeRecord(file: string, bytes: Buffer): Stored {
   return record
 }
 
-const checksum = (record: Stored): string =>
-  createHash('sha256').update(`${record.revision}\n${record.value}`).digest('hex')
+const checksum = (record: Stored): string => sha256Of(`${record.revision}\n${record.value}`)

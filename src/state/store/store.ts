@@ -72,6 +72,16 @@ export class StoreDeniedError extends HoldfastError {
   }
 }
 
+/** Undefined if the key does not exist. */
+export async function readRecord<T>(
+  store: Pick<StateStore, 'get'>,
+  key: string,
+  format: Pick<Format<T>, 'parse'>,
+): Promise<T | undefined> {
+  const stored = await store.get(key)
+  return stored && format.parse(stored.value, key)
+}
+
 /** Changes a record that exists. */
 export async function changeRecord<T>(
   store: StateStore,

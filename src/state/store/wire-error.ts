@@ -27,6 +27,6 @@ export function decodeError(answer: unknown): HoldfastError {
     case 'store-unavailable':
       return Object.assign(new StoreUnavailableError('', ''), { message })
     default:
-      return new HoldfastError(wire.code, message, wire.remedy ? { remedy: wire.remedy } : {})
+      return new HoldfastError(wire.code, message, { remedy: wire.remedy })
   }
 }

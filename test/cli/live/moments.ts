@@ -79,7 +79,6 @@ export function momentAt(stage: Stage, afterMs: number): DrillMoment {
       sent: records.length,
       acknowledged: records.length - failed,
       failed,
-      inFlight: 0,
       inARow: 40,
       longestGapMs: killed ? 1050 : 55,
       records,

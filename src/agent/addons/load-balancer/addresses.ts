@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { sha256Of } from '../../../base/digest.ts'
 import type { KubeObject } from '../../../kube/api/api.ts'
 import { formatIpv4, loadBalancerRange, tryRange } from '../../../spec/cidr.ts'
 
@@ -16,11 +16,11 @@ export const loadBalancersPath = '/api/v1/services?fieldSelector=spec.type%3DLoa
 
 export interface Service extends KubeObject {
   spec?: {
-    type?: string | undefined
-    externalTrafficPolicy?: string | undefined
-    loadBalancerClass?: string | undefined
-    loadBalancerIP?: string | undefined
-    externalIPs?: string[] | undefined
+    type?: string
+    externalTrafficPolicy?: string
+    loadBalancerClass?: string
+    loadBalancerIP?: string
+    externalIPs?: string[]
   }
   status?: {
     loadBalancer?: { ingress?: { ip?: string }[] }
@@ -162,7 +162,7 @@ export function carrierOf(
   const settled = ready.filter(({ readySince = now }) => now - readySince >= settledMs)
   const weights = [settled, ready, able]
     .find((some) => some.length > 0)
-    ?.map(({ name }) => ({ name, weight: createHash('sha256').update(`${address} ${name}`).digest('hex') }))
+    ?.map(({ name }) => ({ name, weight: sha256Of(`${address} ${name}`) }))
   return weights?.reduce((best, one) => (one.weight > best.weight ? one : best)).name
 }
 

@@ -1,5 +1,6 @@
 import { timestamp } from '../../../base/time-limit.ts'
-import { isKubeReason, type KubeApi } from '../../../kube/api/api.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import { ignoreKubeReason } from '../../../kube/api/api-transport.ts'
 import { type Duty, forEach, runController } from '../../controller.ts'
 import { allow, nodes } from '../../installed/access.ts'
 import { ownNetwork } from '../../node/own-network.ts'
@@ -95,7 +96,5 @@ async function setAddress(api: KubeApi, { metadata }: Service, address: string |
     },
   }
   const path = `/api/v1/namespaces/${metadata?.namespace}/services/${metadata?.name}/status`
-  await api.patch(path, patch, { type: 'strategic' }).catch((error: unknown) => {
-    if (!isKubeReason(error, 'Conflict', 'NotFound')) throw error
-  })
+  await api.patch(path, patch, { type: 'strategic' }).catch(ignoreKubeReason('Conflict', 'NotFound'))
 }

@@ -2,7 +2,8 @@ import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isErrno } from '../../../base/errors.ts'
-import { isKubeReason, type KubeApi, type KubeObject } from '../../../kube/api/api.ts'
+import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import { ignoreKubeReason } from '../../../kube/api/api-transport.ts'
 import { createWarningEvent } from '../../../kube/api/kubernetes-event.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../../kube/api/objects.ts'
 import { command } from '../../command.ts'
@@ -73,9 +74,7 @@ export async function createVolume(api: KubeApi, claim: PersistentVolumeClaim, n
   if (found.provisioner !== provisioner) return
   const volume = volumeFor(claim, found.reclaimPolicy, node)
   if (node === undefined) await createFolder(volume.spec.local.path)
-  await api.create('/api/v1/persistentvolumes', volume).catch((error: unknown) => {
-    if (!isKubeReason(error, 'AlreadyExists')) throw error
-  })
+  await api.create('/api/v1/persistentvolumes', volume).catch(ignoreKubeReason('AlreadyExists'))
 }
 
 /**

@@ -1,5 +1,5 @@
 import { access } from 'node:fs/promises'
-import { HoldfastError } from '../../../base/errors.ts'
+import { HoldfastError, succeeds } from '../../../base/errors.ts'
 import { until } from '../../../base/until.ts'
 import { type Ec2, Ec2Error } from './ec2.ts'
 
@@ -67,8 +67,4 @@ async function deviceOf(api: Pick<Ec2, 'attachment'>, instanceId: string, volume
   throw new HoldfastError('volume-busy', `${found?.instanceId ?? 'another machine'} still has ${volumeId}`)
 }
 
-const exists = (path: string): Promise<boolean> =>
-  access(path).then(
-    () => true,
-    () => false,
-  )
+const exists = (path: string): Promise<boolean> => succeeds(access(path))

@@ -57,7 +57,7 @@ const unchecked =
   (error: unknown): Problem[] => {
     // Accounts from before 2025 have no plan.
     if (error instanceof AwsRefusedError && /NotFound|NoSuchResource/.test(error.reason)) return []
-    return [{ severity: 'warning', path: 'account', message: `${what} was not checked: ${messageOf(error)}` }]
+    return [warning('account', `${what} was not checked: ${messageOf(error)}`)]
   }
 
 async function describeTypes(api: AwsApi, declared: readonly Machines[]): Promise<Map<string, TypeFacts>> {

@@ -1,6 +1,6 @@
 import { elementsAt, textAt } from '../../../base/aws/xml.ts'
 import type { Problem } from '../../../base/errors.ts'
-import { blocker } from '../../../base/problems.ts'
+import { blocker, warning } from '../../../base/problems.ts'
 import { apiRecord } from '../../../spec/aws.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { AwsApi } from '../api.ts'
@@ -36,7 +36,7 @@ export async function lookUpZone(
   const problems = await takenProblems(api, cluster, zone.id, record)
   if (vpc && zone.isPrivate && !(await networksOf(api, zone)).includes(vpc)) {
     const remedy = `Run \`aws route53 associate-vpc-with-hosted-zone --hosted-zone-id ${zone.id} --vpc VPCRegion=${api.region},VPCId=${vpc}\`.`
-    problems.push({ severity: 'warning', path, message: `${record} will not resolve in ${vpc}`, remedy })
+    problems.push(warning(path, `${record} will not resolve in ${vpc}`, remedy))
   }
   return { zone, problems }
 }

@@ -1,6 +1,6 @@
 import { elementsAt, textAt, type Xml } from '../../../base/aws/xml.ts'
 import type { Problem } from '../../../base/errors.ts'
-import { blocker } from '../../../base/problems.ts'
+import { blocker, warning } from '../../../base/problems.ts'
 import { hasBastion } from '../../../spec/aws.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
@@ -105,7 +105,7 @@ function tagProblems(cluster: ClusterSpec, { subnets }: TaggedVpc, region: strin
     return []
   const remedy = `If they should, run \`aws ec2 create-tags --region ${region} --resources ${avoided.join(' ')} --tags Key=${own},Value=shared\`.`
   const message = `load balancers of Services will not use ${andList(avoided)}, which have the tags of other clusters`
-  return [{ severity: 'warning', path: 'cluster.spec.aws.vpc', message, remedy }]
+  return [warning('cluster.spec.aws.vpc', message, remedy)]
 }
 
 /** Subnets that are named take the place of those that the routes suggest. Pure. */

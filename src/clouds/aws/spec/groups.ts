@@ -1,5 +1,5 @@
 import type { Problem } from '../../../base/errors.ts'
-import { warning, withoutRepeats } from '../../../base/problems.ts'
+import { error, warning, withoutRepeats } from '../../../base/problems.ts'
 import { nearest } from '../../../spec/nearest.ts'
 import type { InstanceGroupSpec } from '../../../spec/types.ts'
 import { type FieldError, longestPolicy, permissionErrors } from './iam.ts'
@@ -15,12 +15,7 @@ const mostInstanceTypes = 40
 export const awsGroupProblems = (group: InstanceGroupSpec, index: number): Problem[] =>
   [sizeErrors, diskErrors, mixErrors, iamErrors]
     .flatMap((errorsOf) => errorsOf(group))
-    .map(([field, message, remedy]) => ({
-      severity: 'error',
-      path: `groups[${index}].spec.${field}`,
-      message,
-      remedy,
-    }))
+    .map(([field, message, remedy]) => error(`groups[${index}].spec.${field}`, message, remedy))
 
 const sizes = ['nano', 'micro', 'small', 'medium', 'large', 'xlarge', '2xlarge', '4xlarge']
 const typeForm = /^[a-z][a-z\d-]*\.(nano|micro|small|medium|large|\d*xlarge|metal(-\d+xl)?)$/

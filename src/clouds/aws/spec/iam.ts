@@ -1,4 +1,5 @@
 import { messageOf, type Problem } from '../../../base/errors.ts'
+import { error } from '../../../base/problems.ts'
 import { statementsOf } from '../../../spec/aws.ts'
 import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
 import { discoveryOf, rolesSinceVersion } from '../../../spec/service-accounts.ts'
@@ -86,7 +87,7 @@ const nameForm = new RegExp(`^(?=.{1,253}$)${label}(\\.${label})*$`)
 /** What is wrong with the discovery store and the roles of service accounts. Pure. */
 export const serviceAccountProblems = (cluster: ClusterSpec): Problem[] =>
   [...storeErrors(cluster), ...(cluster.spec.aws?.serviceAccounts ?? []).flatMap(accountErrors)].map(
-    ([field, message, remedy]) => ({ severity: 'error', path: `cluster.spec.aws.${field}`, message, remedy }),
+    ([field, message, remedy]) => error(`cluster.spec.aws.${field}`, message, remedy),
   )
 
 function storeErrors(cluster: ClusterSpec): FieldError[] {

@@ -1,5 +1,5 @@
 import type { Problem } from '../../../base/errors.ts'
-import { blocker } from '../../../base/problems.ts'
+import { blocker, error, warning } from '../../../base/problems.ts'
 import { awsZoneError, regionOf } from '../../../spec/aws-zones.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
@@ -16,21 +16,17 @@ export function awsProblems({ cluster, groups }: Declaration): Problem[] {
   })
   const regions = [...new Set(zones.flatMap((zone) => (awsZoneError(zone) ? [] : (regionOf(zone) ?? []))))]
   if (regions.length > 1)
-    problems.push({
-      severity: 'error',
-      path: 'cluster.spec.zones',
-      message: `the zones are in ${andList(regions)}, but a cluster must be in one region`,
-      remedy: 'Use zones of one region.',
-    })
+    problems.push(
+      error(
+        'cluster.spec.zones',
+        `the zones are in ${andList(regions)}, but a cluster must be in one region`,
+        'Use zones of one region.',
+      ),
+    )
   for (const [key, value] of Object.entries(cloudLabels)) {
     const wrong = tagError(key, value)
     if (wrong)
-      problems.push({
-        severity: 'error',
-        path: `cluster.spec.cloudLabels["${key}"]`,
-        message: `the tag "${key}" ${wrong}`,
-        remedy: 'Change it.',
-      })
+      problems.push(error(`cluster.spec.cloudLabels["${key}"]`, `the tag "${key}" ${wrong}`, 'Change it.'))
   }
   return [
     ...problems,
@@ -127,10 +123,11 @@ export function ignoredFieldWarnings({ cluster, groups }: Declaration): Problem[
     .map(([field, index]) => `groups[${index}].spec.${field}`)
   for (const field of ['dnsZone', 'aws'] as const)
     if (cluster.spec[field] !== undefined) paths.push(`cluster.spec.${field}`)
-  return paths.map((path) => ({
-    severity: 'warning',
-    path,
-    message: `the cloud ${cloud} ignores ${path.replace(/^.*\./, '')}`,
-    remedy: 'Remove it, or set the cloud to aws.',
-  }))
+  return paths.map((path) =>
+    warning(
+      path,
+      `the cloud ${cloud} ignores ${path.replace(/^.*\./, '')}`,
+      'Remove it, or set the cloud to aws.',
+    ),
+  )
 }

@@ -69,7 +69,7 @@ export class Endpoint {
 export interface RecordZone {
   isPrivate: boolean
   /** Without it, CloudFormation finds the zone by its name, which fails if two zones have it. */
-  id?: string | undefined
+  id?: string
 }
 
 /**

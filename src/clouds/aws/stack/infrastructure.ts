@@ -29,10 +29,10 @@ export interface InfrastructureProps {
   /** SHA-256 of what machines download at their first boot, hexadecimal. */
   agentSha256: string
   /** Instead of a network of the cluster's own. */
-  existing?: ExistingNetwork | undefined
+  existing?: ExistingNetwork
   /** By the name of their group. CloudFormation looks up the others at each deployment. */
   images?: Readonly<Record<string, MachineImage>>
-  zone?: RecordZone | undefined
+  zone?: RecordZone
   /** Default: as for a new stack. */
   placement?: Placement
 }

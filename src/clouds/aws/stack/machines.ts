@@ -35,19 +35,19 @@ export interface MachineGroup {
   vpc: IVpc
   subnets: readonly ISubnet[]
   /** Resources that must exist before the first machine starts. */
-  ready?: Construct | undefined
+  ready?: Construct
   least: number
   most: number
   /** The preferred one first. */
   machineTypes: readonly [string, ...string[]]
-  mix?: MixedInstancesPolicy | undefined
-  rootVolumeSizeGib?: number | undefined
-  image?: MachineImage | undefined
+  mix?: MixedInstancesPolicy
+  rootVolumeSizeGib?: number
+  image?: MachineImage
   rawDisks?: readonly { sizeGib: number }[] | undefined
   securityGroups: readonly ISecurityGroup[]
   role?: IRole
   userData?: string
-  keyName?: string | undefined
+  keyName?: string
   hasPublicAddress: boolean
   /** The group waits until the agent has left the cluster. */
   leaves: boolean

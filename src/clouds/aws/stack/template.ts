@@ -21,7 +21,7 @@ export interface ExistingVpc {
  * @param addChecks CDK's own rules take some seconds, so they are off. The tests add those and others.
  */
 export function clusterTemplate(
-  { vpc, ...props }: Omit<InfrastructureProps, 'existing'> & { vpc?: ExistingVpc | undefined },
+  { vpc, ...props }: Omit<InfrastructureProps, 'existing'> & { vpc?: ExistingVpc },
   addChecks: (app: App) => void = () => {},
 ): Template {
   const outdir = mkdtempSync(join(tmpdir(), 'holdfast-cdk-'))

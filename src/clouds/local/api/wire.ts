@@ -13,7 +13,7 @@ export interface Call {
   /** From the start of the call to the last byte of the answer. */
   answerTimeoutMs?: number
   /** Keeps the connections of reads for later ones. Other calls have their own, because they must not be repeated. */
-  agent?: Agent | undefined
+  agent?: Agent
 }
 
 /** There was no answer, or not in time. Whether the call was carried out is unknown. */

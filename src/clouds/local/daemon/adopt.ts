@@ -1,12 +1,12 @@
 import { rmdir } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { isErrno, messageOf } from '../../../base/errors.ts'
+import { ignoreErrno, messageOf } from '../../../base/errors.ts'
 import { clusterNames, localPaths, readCluster, removeDrafts, sweepMachines } from '../records/records.ts'
 import type { LocalMachine } from '../types.ts'
 import type { FoundMachine } from './actions.ts'
 import { ensureBalancer } from './balancer.ts'
 import { forgetIfEmpty, type OpenSocket, reportForeign } from './machines.ts'
-import { type HeldCluster, holdCluster, type Runtime, updateMachine } from './state.ts'
+import { type HeldCluster, holdCluster, type Runtime, updateMachine, warn } from './state.ts'
 import { adoptVolumes } from './volumes.ts'
 
 /** Takes over what an earlier daemon left: records from disk, and everything running according to the kernel. */
@@ -49,7 +49,7 @@ async function readRecords(runtime: Runtime, name: string): Promise<boolean> {
   try {
     const records = await readCluster(home, name)
     if (records) clusters.set(name, holdCluster(records.cluster, records.machines, records.volumes))
-    else await dropEmptyFolder(localPaths(home).cluster(name))
+    else await rmdir(localPaths(home).cluster(name)).catch(ignoreErrno('ENOTEMPTY', 'ENOENT', 'ENOTDIR'))
     leftAlone.delete(name)
     return true
   } catch (error) {
@@ -69,7 +69,7 @@ async function adoptCluster(
     for (const one of found) await adoptMachine(runtime, held, one)
     await adoptRest(runtime, held, open, new Set(found.map(({ id }) => id)))
   } catch (error) {
-    runtime.report({ type: 'warning', message: `${held.name}: ${messageOf(error)}` })
+    warn(runtime, held, messageOf(error))
   }
 }
 
@@ -82,16 +82,14 @@ async function adoptMachine(runtime: Runtime, held: HeldCluster, found: FoundMac
     await runtime.actions.joinNetwork(runtime.home, { ...known, process })
   } catch (error) {
     // With a process in its record, the machine would count as running and hold its seat without a network.
-    const message = `${held.name}: ${id} cannot be connected to its network: ${messageOf(error)}`
-    return runtime.report({ type: 'warning', message })
+    return warn(runtime, held, `${id} cannot be connected to its network: ${messageOf(error)}`)
   }
   const { restart: _done, ...machine } = known
   // In memory first: the kernel's view applies even if the record cannot be written, for example because the disk is
   // full.
   held.machines.set(id, { ...machine, state: 'running', process })
   await updateMachine(runtime.home, held, id, (now) => now).catch((error: unknown) => {
-    const message = `${held.name}: ${id} is running, but that could not be recorded: ${messageOf(error)}`
-    runtime.report({ type: 'warning', message })
+    warn(runtime, held, `${id} is running, but that could not be recorded: ${messageOf(error)}`)
   })
 }
 
@@ -101,22 +99,23 @@ async function adoptRest(
   open: OpenSocket,
   running: ReadonlySet<string>,
 ): Promise<void> {
-  const { home, actions, report } = runtime
+  const { home, actions } = runtime
   const paths = localPaths(home)
   await removeDrafts(paths.cluster(held.name))
   await removeDrafts(paths.volumes(held.name))
   await adoptVolumes(runtime, held).catch((error: unknown) => {
-    report({ type: 'warning', message: `${held.name}: its volumes' folder: ${messageOf(error)}` })
+    warn(runtime, held, `its volumes' folder: ${messageOf(error)}`)
   })
   const foreign = await sweepMachines(home, held.name, new Set([...held.machines.keys(), ...running]))
   reportForeign(runtime, held, foreign)
-  for (const id of held.machines.keys()) await openIfFolder(held, id, open)
+  // A machine without a folder was being removed when the daemon was killed. The next pass continues with that.
+  for (const id of held.machines.keys()) await open(held, id).catch(ignoreErrno('ENOENT'))
   held.networkThere = held.cluster.network ? await actions.networkExists(home, held.cluster) : true
   // A bridge that was being created when the daemon was killed. No record refers to it.
   if (!held.cluster.network) await actions.deleteNetwork(home, held.cluster)
   if (held.networkThere) {
     await actions.ensureRules(home, held.cluster).catch((error: unknown) => {
-      report({ type: 'warning', message: `${held.name}: its network's rules: ${messageOf(error)}` })
+      warn(runtime, held, `its network's rules: ${messageOf(error)}`)
     })
   }
   // Its targets are not known yet. If it cannot be started now, later passes try again.
@@ -150,19 +149,4 @@ async function endOrphan(runtime: Runtime, found: FoundMachine): Promise<void> {
   } catch (error) {
     report({ type: 'warning', message: `${found.id}: ${messageOf(error)}` })
   }
-}
-
-async function openIfFolder(held: HeldCluster, id: string, open: OpenSocket): Promise<void> {
-  try {
-    await open(held, id)
-  } catch (error) {
-    // It was being removed when the daemon was killed. The next pass continues with that.
-    if (!isErrno(error, 'ENOENT')) throw error
-  }
-}
-
-async function dropEmptyFolder(folder: string): Promise<void> {
-  await rmdir(folder).catch((error: unknown) => {
-    if (!isErrno(error, 'ENOTEMPTY', 'ENOENT', 'ENOTDIR')) throw error
-  })
 }

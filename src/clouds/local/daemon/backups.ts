@@ -74,7 +74,7 @@ export function backupCalls(
         await rm(file, { force: true })
         await removeStale(incoming)
         // Also after a failure, which may be a full disk. Not after the backup that a restore takes first: the one that
-        // it uses must not expire in between. `update cluster` and `etcd backup now` report what cannot be removed.
+        // it uses must not expire in between. `update cluster` and `backup create` report what cannot be removed.
         if (!backup.manual) await backups.prune(held.name).catch(() => {})
       }
     },

@@ -1,6 +1,7 @@
 import { messageOf } from '../../../base/errors.ts'
 import type { Target } from '../reconcile.ts'
 import type { HeldCluster, Runtime } from './state.ts'
+import { note, warn } from './state.ts'
 
 const retryMs = 2_000
 const sessionsEveryMs = 1_000
@@ -14,7 +15,7 @@ export function setTargets(runtime: Runtime, held: HeldCluster, targets: Target[
 
 /** Starts the load balancer again after it has died. */
 export function startBalancer(runtime: Runtime, held: HeldCluster): void {
-  runtime.report({ type: 'note', message: `${held.name}: the load balancer is not running; starting it` })
+  note(runtime, held, 'the load balancer is not running; starting it')
   inBackground(runtime, held, () => ensureBalancer(runtime, held))
 }
 
@@ -23,7 +24,7 @@ export function closeDeadSessions(runtime: Runtime, held: HeldCluster): void {
   if ((held.notBefore.get('sessions') ?? 0) > runtime.monotonicNow()) return
   held.notBefore.set('sessions', runtime.monotonicNow() + sessionsEveryMs)
   runtime.actions.closeDeadSessions(runtime.home, held.cluster).catch((error: unknown) => {
-    runtime.report({ type: 'warning', message: `${held.name}: the balancer's sessions: ${messageOf(error)}` })
+    warn(runtime, held, `the balancer's sessions: ${messageOf(error)}`)
   })
 }
 
@@ -34,7 +35,7 @@ function inBackground(runtime: Runtime, held: HeldCluster, action: () => Promise
   action()
     .catch((error: unknown) => {
       held.notBefore.set(balancer, runtime.monotonicNow() + retryMs)
-      runtime.report({ type: 'warning', message: `${held.name}: the balancer: ${messageOf(error)}` })
+      warn(runtime, held, `the balancer: ${messageOf(error)}`)
     })
     .finally(() => {
       held.busy.delete(balancer)
@@ -52,7 +53,7 @@ export async function removeTarget(runtime: Runtime, held: HeldCluster, id: stri
     // Determined late, because other machines may be about to stop too.
     await held.balancerWork(() => apply(runtime, held, mastersThatStay(held)))
   } catch (error) {
-    runtime.report({ type: 'warning', message: `${held.name}: the balancer: ${messageOf(error)}` })
+    warn(runtime, held, `the balancer: ${messageOf(error)}`)
   }
 }
 

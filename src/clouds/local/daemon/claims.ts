@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseClaimFolder } from '../../../agent/addons/storage/claim-folder.ts'
-import { HoldfastError, isErrno } from '../../../base/errors.ts'
+import { HoldfastError, ignoreErrno } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import type { Home } from '../../../base/system/home.ts'
 import type { StoredClaim } from '../../../core/inventory.ts'
@@ -11,10 +11,7 @@ const deleteTimeoutMs = 600_000
 
 /** Claims that have data, sorted. Read from disk, because the cluster may not answer any more. */
 export async function storedClaims(home: Pick<Home, 'dir'>, cluster: string): Promise<StoredClaim[]> {
-  const names = await readdir(localPaths(home).claims(cluster)).catch((error: unknown) => {
-    if (isErrno(error, 'ENOENT')) return []
-    throw error
-  })
+  const names = (await readdir(localPaths(home).claims(cluster)).catch(ignoreErrno('ENOENT'))) ?? []
   return names.sort().flatMap((name) => parseClaimFolder(name) ?? [])
 }
 

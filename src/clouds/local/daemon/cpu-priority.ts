@@ -2,6 +2,7 @@ import { messageOf } from '../../../base/errors.ts'
 import type { LocalMachine } from '../types.ts'
 import type { CpuPriority } from './actions.ts'
 import type { HeldCluster, Runtime } from './state.ts'
+import { warn } from './state.ts'
 
 /*
  * All machines share this host's processors. A boot takes all the time that it can get, and on a slow computer it would
@@ -34,9 +35,7 @@ export function updateCpuPriorities(runtime: Runtime, held: HeldCluster): void {
   if (unsettled.length === 0 || (held.notBefore.get('cpu') ?? 0) > runtime.monotonicNow()) return
   held.notBefore.set('cpu', Infinity)
   update(runtime, held, unsettled)
-    .catch((error: unknown) =>
-      runtime.report({ type: 'warning', message: `${held.name}: ${messageOf(error)}` }),
-    )
+    .catch((error: unknown) => warn(runtime, held, messageOf(error)))
     .finally(() => held.notBefore.set('cpu', runtime.monotonicNow() + everyMs))
 }
 

@@ -24,6 +24,7 @@ import {
   type Serial,
   serial,
   updateCluster,
+  warn,
 } from './state.ts'
 import { carryOut, type StepContext } from './steps.ts'
 import { attach, createVolumeFor, observedVolumes } from './volumes.ts'
@@ -94,13 +95,12 @@ export function createDaemon(options: DaemonOptions): Daemon {
           })
         }
         for (const held of [...clusters.values()]) {
-          const warn = (error: unknown): void =>
-            runtime.report({ type: 'warning', message: `${held.name}: ${messageOf(error)}` })
+          const fail = (error: unknown): void => warn(runtime, held, messageOf(error))
           try {
-            await recordLegacySeats(runtime, held, () => openStore(held)).catch(warn)
+            await recordLegacySeats(runtime, held, () => openStore(held)).catch(fail)
             await pass(runtime, held, openSocket)
           } catch (error) {
-            warn(error)
+            fail(error)
           }
         }
       }

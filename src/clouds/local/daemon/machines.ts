@@ -10,7 +10,7 @@ import { recordAddress, takeAddress } from './addresses.ts'
 import { removeTarget } from './balancer.ts'
 import { storedClaims } from './claims.ts'
 import { shareImages } from './images.ts'
-import { type HeldCluster, type Runtime, updateCluster, updateMachine } from './state.ts'
+import { type HeldCluster, note, type Runtime, updateCluster, updateMachine, warn } from './state.ts'
 import { presentVolumes } from './volumes.ts'
 
 /** A failed action is retried after this time. */
@@ -54,7 +54,7 @@ export function startNew(
   }
   held.machines.set(id, machine)
   held.busy.set(id, 'starting')
-  runtime.report({ type: 'note', message: `${held.name}: ${id} starts at ${address} in ${zone}` })
+  note(runtime, held, `${id} starts at ${address} in ${zone}`)
   const begin = async () => {
     await recordAddress(runtime, held, address, async () => {
       await makePrivateFolder(localPaths(home).machineSocketDir(held.name, id))
@@ -76,10 +76,7 @@ export function restart(runtime: Runtime, held: HeldCluster, id: string, open: O
     const bootedAt = new Date(runtime.now()).toISOString()
     await updateMachine(runtime.home, held, id, (now) => ({ ...now, bootedAt, state: 'starting' }))
     const machine = held.machines.get(id)
-    runtime.report({
-      type: 'note',
-      message: `${held.name}: ${id} starts again at ${machine?.address} (${machine?.restart})`,
-    })
+    note(runtime, held, `${id} starts again at ${machine?.address} (${machine?.restart})`)
     await boot(runtime, held, id, open)
   }
   inBackground(runtime, held, id, begin, async (error) => {
@@ -142,7 +139,7 @@ export function terminate(
   const machine = held.machines.get(id)
   if (!machine) return
   held.busy.set(id, 'stopping')
-  runtime.report({ type: 'note', message: `${held.name}: ${id} goes (${reason})` })
+  note(runtime, held, `${id} goes (${reason})`)
   inBackground(runtime, held, id, async () => {
     if (!died && !machine.doomed)
       await updateMachine(runtime.home, held, id, (now) => ({ ...now, doomed: reason }))
@@ -196,10 +193,7 @@ async function recordDeath(
   try {
     await updateCluster(runtime.home, held, (cluster) => cluster)
   } catch (error) {
-    runtime.report({
-      type: 'warning',
-      message: `${held.name}: the death of ${machine.id} could not be recorded: ${messageOf(error)}`,
-    })
+    warn(runtime, held, `the death of ${machine.id} could not be recorded: ${messageOf(error)}`)
   }
 }
 
@@ -212,7 +206,7 @@ function inBackground(
 ): void {
   const fail = (error: unknown) => {
     held.notBefore.set(id, runtime.monotonicNow() + retryMs)
-    runtime.report({ type: 'warning', message: `${held.name}: ${id}: ${messageOf(error)}` })
+    warn(runtime, held, `${id}: ${messageOf(error)}`)
   }
   const run = async () => {
     try {
@@ -286,9 +280,6 @@ export async function forgetIfEmpty(
 /** Reports folders among the machines that belong to someone else. */
 export function reportForeign(runtime: Runtime, held: HeldCluster, paths: readonly string[]): void {
   for (const path of paths) {
-    runtime.report({
-      type: 'warning',
-      message: `${held.name}: ${path} is not a machine's folder; it is left alone`,
-    })
+    warn(runtime, held, `${path} is not a machine's folder; it is left alone`)
   }
 }

@@ -4,7 +4,7 @@ import type { LocalMachine } from '../types.ts'
 import { balancer, closeDeadSessions, setTargets, startBalancer } from './balancer.ts'
 import { updateCpuPriorities } from './cpu-priority.ts'
 import { type OpenSocket, restart, startNew, stopForRestart, terminate } from './machines.ts'
-import { type HeldCluster, type Runtime, updateCluster, updateMachine } from './state.ts'
+import { type HeldCluster, note, type Runtime, updateCluster, updateMachine, warn } from './state.ts'
 
 /**
  * Observes one cluster, decides, and begins the actions. Nothing else can happen between the decision and the marks of
@@ -86,7 +86,7 @@ function begin(runtime: Runtime, held: HeldCluster, action: Begun, open: OpenSoc
     }
   } catch (error) {
     held.notBefore.set(subject, runtime.monotonicNow() + retryMs)
-    runtime.report({ type: 'warning', message: `${held.name}: ${subject}: ${messageOf(error)}` })
+    warn(runtime, held, `${subject}: ${messageOf(error)}`)
   }
 }
 
@@ -95,14 +95,15 @@ const rulesEveryMs = 30_000
 const network = 'network'
 
 /** Restarting another firewall may remove all rules. Machines could then reach everything on the host. */
-function keepRules({ home, actions, report, monotonicNow }: Runtime, held: HeldCluster): void {
+function keepRules(runtime: Runtime, held: HeldCluster): void {
+  const { home, actions, monotonicNow } = runtime
   const due = held.notBefore.get('rules')
   if (due !== undefined && due > monotonicNow()) return
   held.notBefore.set('rules', monotonicNow() + rulesEveryMs)
   // The rules were just created, at the daemon's start or with the network.
   if (due === undefined || !held.cluster.network || !held.networkThere) return
   actions.ensureRules(home, held.cluster).catch((error: unknown) => {
-    report({ type: 'warning', message: `${held.name}: its network's rules: ${messageOf(error)}` })
+    warn(runtime, held, `its network's rules: ${messageOf(error)}`)
   })
 }
 
@@ -119,7 +120,7 @@ function startRecovery(runtime: Runtime, held: HeldCluster, restarts: string[]):
 async function recoverNetwork(runtime: Runtime, held: HeldCluster, restarts: string[]): Promise<void> {
   const known = held.cluster.network
   if (!known) return
-  runtime.report({ type: 'note', message: `${held.name}: this host was rebooted; its machines start again` })
+  note(runtime, held, 'this host was rebooted; its machines start again')
   try {
     for (const id of restarts) {
       await updateMachine(runtime.home, held, id, (machine) => ({
@@ -136,7 +137,7 @@ async function recoverNetwork(runtime: Runtime, held: HeldCluster, restarts: str
   } catch (error) {
     held.notBefore.set(network, runtime.monotonicNow() + retryMs)
     held.networkTrouble = messageOf(error)
-    runtime.report({ type: 'warning', message: `${held.name}: its network: ${messageOf(error)}` })
+    warn(runtime, held, `its network: ${messageOf(error)}`)
   }
 }
 
@@ -145,8 +146,7 @@ function noteWaits(runtime: Runtime, held: HeldCluster, actions: readonly Action
     actions.flatMap((one) => (one.action === 'wait' ? [[one.group, one.reason] as const] : [])),
   )
   for (const [group, reason] of waits) {
-    if (held.waits.get(group) !== reason)
-      runtime.report({ type: 'warning', message: `${held.name}: ${reason}` })
+    if (held.waits.get(group) !== reason) warn(runtime, held, reason)
   }
   held.waits = waits
 }

@@ -146,3 +146,9 @@ export function removeVolumeRecord(home: Home, held: HeldCluster, id: string): P
     held.volumes.delete(id)
   })
 }
+
+export const note = ({ report }: Runtime, held: HeldCluster, what: string): void =>
+  report({ type: 'note', message: `${held.name}: ${what}` })
+
+export const warn = ({ report }: Runtime, held: HeldCluster, what: string): void =>
+  report({ type: 'warning', message: `${held.name}: ${what}` })

@@ -162,8 +162,8 @@ async function createNetwork(
   const { home, actions } = runtime
   try {
     const made = await actions.ensureNetwork(home, held.cluster, {
-      ...(cidr ? { cidr } : {}),
-      ...(step.taken ? { taken: step.taken } : {}),
+      cidr,
+      taken: step.taken,
       egress: step.egress,
     })
     await updateCluster(home, held, (cluster) => ({ ...cluster, network: made, storeUrl: context.storeUrl }))

@@ -5,9 +5,11 @@ import type { LocalMachine, LocalVolume } from '../types.ts'
 import {
   addVolumeRecord,
   type HeldCluster,
+  note,
   type Runtime,
   removeVolumeRecord,
   updateCluster,
+  warn,
 } from './state.ts'
 
 export interface WantedVolume {
@@ -39,10 +41,7 @@ export function createVolume(
     // Data first: a record without data would look like a volume that lost everything.
     await runtime.actions.createVolume(runtime.home, volume)
     await addVolumeRecord(runtime.home, held, volume)
-    runtime.report({
-      type: 'note',
-      message: `${held.name}: volume ${volume.id}, ${volume.sizeGib} GiB in ${volume.zone}`,
-    })
+    note(runtime, held, `volume ${volume.id}, ${volume.sizeGib} GiB in ${volume.zone}`)
     return volume
   })
 }
@@ -146,10 +145,11 @@ export function deleteVolume(runtime: Runtime, held: HeldCluster, volumeId: stri
 export async function adoptVolumes(runtime: Runtime, held: HeldCluster): Promise<void> {
   const kept = await runtime.actions.sweepVolumes(runtime.home, held.name, new Set(held.volumes.keys()))
   for (const file of kept) {
-    runtime.report({
-      type: 'warning',
-      message: `${held.name}: ${file} is not a known volume, but may hold data, so it is kept. Delete it if you do not need it.`,
-    })
+    warn(
+      runtime,
+      held,
+      `${file} is not a known volume, but may hold data, so it is kept. Delete it if you do not need it.`,
+    )
   }
 }
 
@@ -166,8 +166,7 @@ export async function presentVolumes(runtime: Runtime, held: HeldCluster): Promi
   return volumes.filter(({ id }, index) => {
     const isPresent = there[index] || attached.has(id)
     if (!isPresent) {
-      const message = `${held.name}: the data of volume ${id} is gone: its seat may get another volume`
-      runtime.report({ type: 'warning', message })
+      warn(runtime, held, `the data of volume ${id} is gone: its seat may get another volume`)
     }
     return isPresent
   })

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError, isErrno, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, ignoreErrno, isErrno, messageOf } from '../../../base/errors.ts'
 
 /** Docker-in-Docker uses the same name. */
 const leafGroup = 'init'
@@ -44,9 +44,7 @@ async function moveProcesses(from: string, to: string): Promise<void> {
   const pids = (await wordsOf(join(from, 'cgroup.procs'))).filter((pid) => pid !== '0')
   if (pids.length > 0) await mkdir(to, { recursive: true })
   for (const pid of pids) {
-    await writeFile(join(to, 'cgroup.procs'), pid).catch((error: unknown) => {
-      if (!isErrno(error, 'ESRCH')) throw error
-    })
+    await writeFile(join(to, 'cgroup.procs'), pid).catch(ignoreErrno('ESRCH'))
   }
 }
 

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { readdir, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isErrno } from '../../../base/errors.ts'
+import { ignoreErrno } from '../../../base/errors.ts'
 import { readIfThere } from '../../../base/exec/process.ts'
 import { until } from '../../../base/until.ts'
 
@@ -103,9 +103,7 @@ export async function removeGroup(
     async () => {
       for (const folder of await foldersOf(group)) {
         for (const each of options.below === false ? [folder] : (await tree(folder)).reverse()) {
-          await rmdir(each).catch((error: unknown) => {
-            if (!isErrno(error, 'EBUSY', 'ENOENT', 'ENOTEMPTY')) throw error
-          })
+          await rmdir(each).catch(ignoreErrno('EBUSY', 'ENOENT', 'ENOTEMPTY'))
         }
       }
       return (await foldersOf(group)).length === 0

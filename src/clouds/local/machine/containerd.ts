@@ -1,7 +1,7 @@
-import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { sha256Of } from '../../../base/digest.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import type { Home } from '../../../base/system/home.ts'
 import { withHostLock } from '../../../base/system/host-lock.ts'
@@ -37,7 +37,7 @@ export async function placeContainerd(
 /** A template that was made again gets another copy, even at the same path. */
 async function copyPath(home: Pick<Home, 'dir'>, template: string): Promise<string> {
   const { mtimeMs } = await stat(template)
-  const name = createHash('sha256').update(`${template} ${mtimeMs}`).digest('hex').slice(0, 12)
+  const name = sha256Of(`${template} ${mtimeMs}`).slice(0, 12)
   return join(templateCopies(home), name)
 }
 

@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isErrno } from '../../../base/errors.ts'
+import { ignoreErrno } from '../../../base/errors.ts'
 import { hostHasSystemd, scopeCpuWeight } from '../../../base/exec/process.ts'
 import type { Home } from '../../../base/system/home.ts'
 import type { LocalMachine } from '../types.ts'
@@ -27,12 +27,10 @@ export async function setCpuPriority(
 
 async function setWeight(group: string, weight: number): Promise<void> {
   const values = { 'cpu.weight': weight, 'cpu.shares': (weight * defaultShares) / defaultWeight }
+  // Each hierarchy has at most one of the files, and the machine may have ended.
   for (const folder of await foldersOf(group))
     for (const [file, value] of Object.entries(values))
       await writeFile(join(folder, file), String(Math.round(value)), { flag: 'r+' }).catch(
-        (error: unknown) => {
-          // Each hierarchy has at most one of the files, and the machine may have ended.
-          if (!isErrno(error, 'ENOENT', 'ENODEV')) throw error
-        },
+        ignoreErrno('ENOENT', 'ENODEV'),
       )
 }

@@ -1,7 +1,8 @@
-import { createHash, randomBytes } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
 import { chmod, copyFile, mkdir, readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { MachineAssets } from '../../../assets/machine-assets.ts'
+import { sha256Of } from '../../../base/digest.ts'
 import { HoldfastError } from '../../../base/errors.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
 import type { Home } from '../../../base/system/home.ts'
@@ -77,7 +78,7 @@ export async function prepareMachineFolder(
     cgroupVersion: cgroupVersion(),
     nameservers: await hostNameservers(),
     outside: await readOutside(home),
-    systemdMachineId: createHash('sha256').update(`${folders.dir}`).digest('hex').slice(0, 32),
+    systemdMachineId: sha256Of(`${folders.dir}`).slice(0, 32),
   })
   for (const file of files) {
     const path = join(folders.upper, file.path)

@@ -1,8 +1,8 @@
-import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { relative } from 'node:path'
 import { sharedFolder } from '../../../agent/addons/storage/claim-folder.ts'
 import type { MachineAssets } from '../../../assets/machine-assets.ts'
+import { sha256Of } from '../../../base/digest.ts'
 import { HoldfastError } from '../../../base/errors.ts'
 import type { Home } from '../../../base/system/home.ts'
 import { unusableInPaths } from '../preflight/disk.ts'
@@ -16,7 +16,7 @@ import { machineFolders } from './folder.ts'
 export function machineName(home: Pick<Home, 'prefix'>, id: string): string {
   const name = `${home.prefix}-${id}`
   if (name.length <= 64) return name
-  return `${name.slice(0, 55)}-${createHash('sha256').update(id).digest('hex').slice(0, 8)}`
+  return `${name.slice(0, 55)}-${sha256Of(id).slice(0, 8)}`
 }
 
 /**

@@ -1,7 +1,7 @@
 import type { Stats } from 'node:fs'
 import { lstat, mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError, isErrno } from '../../../base/errors.ts'
+import { HoldfastError, ignoreErrno } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import { syncPath } from '../../../base/system/files.ts'
 import type { Home } from '../../../base/system/home.ts'
@@ -163,12 +163,7 @@ export async function sweepVolumes(
 
 /** An unreadable folder is an error. If it counted as empty, it would be removed with all its data. */
 async function filesIn(folder: string): Promise<string[]> {
-  try {
-    return await readdir(folder)
-  } catch (error) {
-    if (isErrno(error, 'ENOENT')) return []
-    throw error
-  }
+  return (await readdir(folder).catch(ignoreErrno('ENOENT'))) ?? []
 }
 
 /** Nothing was ever written to it, and no one is about to. */
@@ -177,12 +172,7 @@ async function isUnused(file: string): Promise<boolean> {
 }
 
 async function statIfThere(file: string): Promise<Stats | undefined> {
-  try {
-    return await stat(file)
-  } catch (error) {
-    if (isErrno(error, 'ENOENT')) return undefined
-    throw error
-  }
+  return await stat(file).catch(ignoreErrno('ENOENT'))
 }
 
 async function detach(home: Home, volume: LocalVolume): Promise<void> {

@@ -4,7 +4,7 @@ import { readFile, rm, rmdir } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError } from '../../../base/errors.ts'
+import { HoldfastError, succeeds } from '../../../base/errors.ts'
 import { isRunning, killProcess, type ProcessIdentity, spawnDetached } from '../../../base/exec/process.ts'
 import { parseJson } from '../../../base/format.ts'
 import { writeDurably } from '../../../base/system/files.ts'
@@ -90,10 +90,7 @@ export async function freeFrontPort(home: Home, taken: readonly number[]): Promi
   for (let port = firstFrontPort; port < firstFrontPort + mostPorts; port++) {
     if (used.has(port)) continue
     const server = createServer().listen(port, '127.0.0.1')
-    const isFree = await once(server, 'listening').then(
-      () => true,
-      () => false,
-    )
+    const isFree = await succeeds(once(server, 'listening'))
     if (isFree) return once(server.close(), 'close').then(() => port)
   }
   throw new HoldfastError(

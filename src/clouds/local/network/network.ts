@@ -1,6 +1,6 @@
-import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
+import { sha256Of } from '../../../base/digest.ts'
 import { HoldfastError } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import { hostHasSystemd } from '../../../base/exec/process.ts'
@@ -52,7 +52,7 @@ export const networkDevice = (home: Pick<Home, 'prefix'>, cluster: Pick<LocalClu
 export async function ensureNetwork(
   home: Home,
   cluster: LocalCluster,
-  options: { cidr?: string | undefined; taken?: readonly string[]; egress: 'none' | 'nat' },
+  options: { cidr?: string; taken?: readonly string[]; egress: 'none' | 'nat' },
 ): Promise<LocalNetwork> {
   const device = networkDevice(home, cluster)
   return withHostLock(lock, {}, async () => {
@@ -151,7 +151,7 @@ async function makeBridge(device: string, address: string): Promise<void> {
   const host = localHost()
   if (!existsSync(`/sys/class/net/${device}`)) {
     // Without a fixed MAC address, the bridge takes the lowest of its ports and changes it with them.
-    const digits = createHash('sha256').update(device).digest('hex').slice(0, 10)
+    const digits = sha256Of(device).slice(0, 10)
     const hardware = ['02', ...(digits.match(/../g) ?? [])].join(':')
     await host.run(['ip', 'link', 'add', device, 'address', hardware, 'type', 'bridge', 'forward_delay', '0'])
   }

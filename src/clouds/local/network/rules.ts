@@ -1,5 +1,5 @@
 import { writeFile } from 'node:fs/promises'
-import { messageOf } from '../../../base/errors.ts'
+import { messageOf, succeeds } from '../../../base/errors.ts'
 import { HostCommandError } from '../../../base/exec/host.ts'
 import { localHost } from '../../../base/exec/local.ts'
 
@@ -150,10 +150,7 @@ export function ownIptablesRules(rules: string, device: string): string[][] {
 
 async function acceptInFirewalld(device: string): Promise<void> {
   const host = localHost()
-  const running = await host.run(['firewall-cmd', '--state']).then(
-    () => true,
-    () => false,
-  )
+  const running = await succeeds(host.run(['firewall-cmd', '--state']))
   if (!running) return
   await host
     .run(['firewall-cmd', '--zone=trusted', `--change-interface=${device}`])

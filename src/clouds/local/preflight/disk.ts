@@ -1,6 +1,10 @@
 import type { Problem } from '../../../base/errors.ts'
+import { error, warning } from '../../../base/problems.ts'
 import { andList } from '../../../spec/nearest.ts'
-import { gib, hostError, hostWarning, size } from './host-problem.ts'
+
+export const gib = 1024 ** 3
+
+export const size = (bytes: number): string => `${(bytes / gib).toFixed(1)} GiB`
 
 export interface Wanted {
   machines: number
@@ -55,7 +59,7 @@ export function diskProblems(folders: readonly FolderFacts[], wanted: Wanted): P
     ...used
       .filter(({ what, path }) => !isOfGo(what) && unusableInPaths.test(path))
       .map(({ what, path }) =>
-        hostError(
+        error(
           `host.disk.${what}`,
           `${path} has a comma, colon or backslash in it`,
           `Set ${settings[what]} to a folder without them.`,
@@ -64,7 +68,7 @@ export function diskProblems(folders: readonly FolderFacts[], wanted: Wanted): P
     ...used
       .filter(({ writable }) => !writable)
       .map(({ what, path }) =>
-        hostError(
+        error(
           `host.disk.${what}`,
           `${path} cannot be written to`,
           `Set ${settings[what]} to another folder.`,
@@ -86,7 +90,7 @@ function roomProblems(together: readonly FolderFacts[], wanted: Wanted): Problem
   const home = together.find(({ what }) => what === 'home')
   if (!home || free - needed >= volumesGib * gib) return []
   const message = `The volumes may grow to ${volumesGib} GiB, ${size(free - needed)} is left for them at ${home.path}`
-  return [hostWarning('host.disk.home', message, 'Free some space there: a full disk stops etcd.')]
+  return [warning('host.disk.home', message, 'Free some space there: a full disk stops etcd.')]
 }
 
 /** Names every folder that uses the same disk. */
@@ -96,13 +100,9 @@ function tooSmall(filled: readonly FolderFacts[], needed: number, free: number):
   if (first && others.length === 0) {
     const { what, path } = first
     const message = `${fillers[what]} need ${size(needed)} of disk, ${size(free)} is free at ${path}`
-    return hostError(
-      `host.disk.${what}`,
-      message,
-      `Free some space there, or set ${names} to another folder.`,
-    )
+    return error(`host.disk.${what}`, message, `Free some space there, or set ${names} to another folder.`)
   }
   const parts = filled.map(({ what, path }) => `${fillers[what]} (${size(needs[what])} at ${path})`)
   const message = `${andList(parts)} need ${size(needed)} of one disk, ${size(free)} is free`
-  return hostError('host.disk', message, `Free some space there, or set ${names} to other folders.`)
+  return error('host.disk', message, `Free some space there, or set ${names} to other folders.`)
 }

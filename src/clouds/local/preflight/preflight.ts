@@ -7,7 +7,7 @@ import { hasApt, missingPackages } from '../../../assets/host-packages.ts'
 import { missingAssets } from '../../../assets/list.ts'
 import { type OfficialSites, officialSites, probeSites } from '../../../assets/official.ts'
 import { connectionRemedy } from '../../../assets/remedies.ts'
-import { HoldfastError, isErrno, messageOf, type Problem } from '../../../base/errors.ts'
+import { hasCode, isErrno, messageOf, type Problem, succeeds } from '../../../base/errors.ts'
 import { HostCommandError } from '../../../base/exec/host.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import { freeBytes } from '../../../base/system/files.ts'
@@ -55,8 +55,7 @@ export async function preflight(
 
 /** An unsupported version is a problem of the declaration, which is reported there. */
 function noneOfThisVersion(error: unknown): Awaited<ReturnType<typeof missingAssets>> {
-  if (error instanceof HoldfastError && error.code === 'kubernetes-version-unsupported')
-    return { names: [], sites: [] }
+  if (hasCode(error, 'kubernetes-version-unsupported')) return { names: [], sites: [] }
   throw error
 }
 
@@ -117,10 +116,7 @@ async function memoryFacts(): Promise<HostFacts['memory']> {
 async function folderFacts(path: string, what: FolderFacts['what']): Promise<FolderFacts> {
   let there = path
   while (!existsSync(there) && dirname(there) !== there) there = dirname(there)
-  const writable = await access(there, constants.W_OK).then(
-    () => true,
-    () => false,
-  )
+  const writable = await succeeds(access(there, constants.W_OK))
   const free = await freeBytes(there).catch(() => undefined)
   const device = await stat(there).then(
     ({ dev }) => dev,
@@ -171,10 +167,7 @@ async function cgroupFacts(): Promise<HostFacts['cgroup']> {
 async function inotifyFacts(): Promise<HostFacts['inotify']> {
   const path = '/proc/sys/fs/inotify/max_user_instances'
   const instances = Number(await readFile(path, 'utf8').catch(() => '0'))
-  const writable = await access(path, constants.W_OK).then(
-    () => true,
-    () => false,
-  )
+  const writable = await succeeds(access(path, constants.W_OK))
   return { instances, writable }
 }
 

@@ -2,11 +2,11 @@ import type { HostPackage } from '../../../assets/host-packages.ts'
 import { installGo, takeBundle } from '../../../assets/remedies.ts'
 import { leastGo } from '../../../base/constants.ts'
 import type { Problem } from '../../../base/errors.ts'
+import { error, warning } from '../../../base/problems.ts'
 import type { Inventory } from '../../../core/inventory.ts'
 import { compareVersions } from '../../../spec/kubernetes-version.ts'
 import { type Declaration, ETCD_NAMES } from '../../../spec/types.ts'
-import { diskProblems, type FolderFacts, type Wanted } from './disk.ts'
-import { hostError as error, gib, size, hostWarning as warning } from './host-problem.ts'
+import { diskProblems, type FolderFacts, gib, size, type Wanted } from './disk.ts'
 
 /** Facts about this host. Sizes are in bytes; undefined means unknown. */
 export interface HostFacts {

@@ -1,36 +1,26 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type Format, jsonFormat } from '../../../base/format.ts'
-import { boolean, listOf, number, object, optional, string } from '../../../base/shape.ts'
+import type { RecordOf } from '../../../base/format.ts'
+import { structFormat } from '../../../base/format.ts'
+import { boolean, listOf, number, optional, string, struct } from '../../../base/shape.ts'
 import { listIfThere, readIfThere, writeDurably } from '../../../base/system/files.ts'
 import type { Home } from '../../../base/system/home.ts'
-import { type Door, doorShape } from '../../../kube/balancer/front-door.ts'
+import { doorShape } from '../../../kube/balancer/front-door.ts'
 import { localPaths } from './records.ts'
 
+export type Peer = ReturnType<typeof peerShape>
+const peerShape = struct({ member: string, address: string, port: number })
+
 /** What a fleet needs of this host. Commands write it, and the local cloud enforces it. */
-export interface FleetNetwork {
-  hub: string
+export type FleetNetwork = RecordOf<typeof fleetNetworkFormat>
+const fleetNetworkFormat = structFormat({
+  hub: string,
   /** The members' endpoints, which the hub's machines may connect to. */
-  peers: Peer[]
-  doors: Door[]
+  peers: listOf(peerShape),
+  doors: listOf(doorShape),
   /** The hub's machines may still lack their routes. */
-  isOpening?: boolean | undefined
-}
-
-export interface Peer {
-  member: string
-  address: string
-  port: number
-}
-
-const fleetNetworkFormat: Format<FleetNetwork> = jsonFormat(
-  object<FleetNetwork>({
-    hub: string,
-    peers: listOf(object<Peer>({ member: string, address: string, port: number })),
-    doors: listOf(doorShape),
-    isOpening: optional(boolean),
-  }),
-)
+  isOpening: optional(boolean),
+})
 
 type Place = Pick<Home, 'dir'>
 

@@ -1,7 +1,7 @@
 import type { Identity } from '../../../agent/instance-provider.ts'
 import type { MachineAssets } from '../../../assets/machine-assets.ts'
 import type { ProcessIdentity } from '../../../base/exec/process.ts'
-import { type Format, jsonFormat } from '../../../base/format.ts'
+import { jsonFormat } from '../../../base/format.ts'
 import {
   boolean,
   listOf,
@@ -21,7 +21,7 @@ import type { Death, LocalCluster, LocalGroup, LocalMachine, LocalVolume } from 
 /** All records in this file change together; see `daemonProtocol`. */
 const version = 1
 
-export const anyRecordFormat: Format<object> = jsonFormat(object<object>({}), version)
+export const anyRecordFormat = jsonFormat(object<object>({}), version)
 
 const role = oneOf('master', 'node')
 const userData = object<UserData>(userDataFields)
@@ -50,7 +50,7 @@ const group = object<LocalGroup>({
   ),
 })
 
-export const clusterFormat: Format<LocalCluster> = jsonFormat(
+export const clusterFormat = jsonFormat(
   object<LocalCluster>({
     name: string,
     index: number,
@@ -66,7 +66,7 @@ export const clusterFormat: Format<LocalCluster> = jsonFormat(
   version,
 )
 
-export const machineFormat: Format<LocalMachine> = jsonFormat(
+export const machineFormat = jsonFormat(
   object<LocalMachine>({
     id: string,
     cluster: string,
@@ -91,7 +91,7 @@ export const machineFormat: Format<LocalMachine> = jsonFormat(
   version,
 )
 
-export const volumeFormat: Format<LocalVolume> = jsonFormat(
+export const volumeFormat = jsonFormat(
   object<LocalVolume>({
     id: string,
     cluster: string,
@@ -105,7 +105,7 @@ export const volumeFormat: Format<LocalVolume> = jsonFormat(
 )
 
 /** `/etc/holdfast/identity.json` on a machine: its user data, and where it runs. */
-export const identityFormat: Format<Identity> = jsonFormat(
+export const identityFormat = jsonFormat(
   object<Identity>({
     ...userDataFields,
     settings: withDefault(settingsShape, { nodeLabels: {}, taints: [] }),

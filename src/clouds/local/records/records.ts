@@ -1,6 +1,6 @@
 import { chmod, lstat, mkdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { HoldfastError, isErrno, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, ignoreErrno, messageOf } from '../../../base/errors.ts'
 import { type Format, isTooNew } from '../../../base/format.ts'
 import { listIfThere, readIfThere, syncPath, writeDurably } from '../../../base/system/files.ts'
 import type { Home } from '../../../base/system/home.ts'
@@ -89,9 +89,7 @@ export async function writeRecord(path: string, value: object): Promise<void> {
 
 export async function removeRecord(path: string): Promise<void> {
   await rm(path, { force: true })
-  await syncPath(dirname(path)).catch((error: unknown) => {
-    if (!isErrno(error, 'ENOENT')) throw error
-  })
+  await syncPath(dirname(path)).catch(ignoreErrno('ENOENT'))
 }
 
 /**

@@ -4,9 +4,10 @@ import { copyFile, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
+import type { MachineFile } from '../../../kube/settings/machine-files.ts'
 import { faultFiles } from './fault.ts'
 import { cannotInject } from './processes.ts'
-import { type FileContent, putFiles, saveUndo } from './undo.ts'
+import { putFiles, saveUndo } from './undo.ts'
 
 const pki = '/etc/kubernetes/pki'
 const validMs = 1000
@@ -42,8 +43,8 @@ const certificateIn = async (name: string): Promise<X509Certificate> =>
   new X509Certificate(await readFile(join(pki, name)))
 
 /** The key comes first. It is written first, too, so it tells whether anything was replaced. */
-async function readPair(folder: string): Promise<[FileContent, FileContent]> {
-  const read = async (name: string): Promise<FileContent> => ({
+async function readPair(folder: string): Promise<[MachineFile, MachineFile]> {
+  const read = async (name: string): Promise<MachineFile> => ({
     path: join(pki, name),
     content: await readFile(join(folder, name), 'utf8'),
     mode: (await stat(join(pki, name))).mode & 0o777,

@@ -25,7 +25,7 @@ export interface DropPackets {
    * A unit to stop during the fault, if it runs. keepalived's announcements would bypass the rules and take the address
    * from its holder.
    */
-  silences?: string | undefined
+  silences?: string
 }
 
 /** What the program is asked to do. */

@@ -1,8 +1,9 @@
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { command } from '../../../agent/command.ts'
-import { isErrno, messageOf } from '../../../base/errors.ts'
+import { ignoreErrno, isErrno, messageOf } from '../../../base/errors.ts'
 import { readIfThere, writeDurably } from '../../../base/system/files.ts'
+import type { MachineFile } from '../../../kube/settings/machine-files.ts'
 import { faultFiles } from './fault.ts'
 
 /** Undoes one change. It does no harm if the change was never made. */
@@ -12,14 +13,8 @@ export type UndoStep =
   | { do: 'start-unit'; unit: string }
   | { do: 'write-setting'; path: string; value: string }
   /** Only while `ours.path` has that content, because the agent may have repaired the files. */
-  | { do: 'restore-files'; ours: FileContent; files: FileContent[] }
+  | { do: 'restore-files'; ours: MachineFile; files: MachineFile[] }
   | { do: 'unmount'; folder: string; source: string }
-
-export interface FileContent {
-  path: string
-  content: string
-  mode: number
-}
 
 const undoFile = join(faultFiles.folder, 'undo.json')
 
@@ -39,7 +34,7 @@ export async function undoAll(): Promise<void> {
   await rm(undoFile, { force: true })
 }
 
-export async function putFiles(files: readonly FileContent[]): Promise<void> {
+export async function putFiles(files: readonly MachineFile[]): Promise<void> {
   for (const { path, content, mode } of files) await writeDurably(path, content, mode)
 }
 
@@ -68,9 +63,7 @@ async function undo(step: UndoStep): Promise<void> {
       return
     case 'write-setting':
       // A control group ends with its container.
-      return writeFile(step.path, step.value, { flag: 'r+' }).catch((error: unknown) => {
-        if (!isErrno(error, 'ENOENT', 'ENODEV')) throw error
-      })
+      return writeFile(step.path, step.value, { flag: 'r+' }).catch(ignoreErrno('ENOENT', 'ENODEV'))
     case 'restore-files':
       if ((await readIfThere(step.ours.path)) === step.ours.content) await putFiles(step.files)
       return

@@ -2,7 +2,7 @@ import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
-import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, hasCode, messageOf } from '../../../base/errors.ts'
 import { makeFolder, readIfThere, writeDurably } from '../../../base/system/files.ts'
 import { until } from '../../../base/until.ts'
 import { expiredCertificate } from './certificate.ts'
@@ -70,7 +70,7 @@ export async function holdFault(): Promise<void> {
       if (fault.kind === 'hang-machine') await inject()
     }
   } catch (error) {
-    const isRefusal = error instanceof HoldfastError && error.code === 'drill-refused'
+    const isRefusal = hasCode(error, 'drill-refused')
     await report({ code: isRefusal ? error.code : 'fault-failed', message: messageOf(error) })
   }
 }

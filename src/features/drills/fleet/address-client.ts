@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectSecurely } from 'node:tls'
-import { messageOf } from '../../../base/errors.ts'
+import { messageOf, succeeds } from '../../../base/errors.ts'
 import { sendRequest } from '../../../base/system/http.ts'
 import { type LoadResult, runSchedule, type Writer } from '../load-generator.ts'
 
@@ -61,10 +61,7 @@ async function ask(address: string, protocol: Protocol): Promise<void> {
  */
 export async function detectProtocol(address: string): Promise<Protocol | undefined> {
   for (const protocol of ['greeting', 'tls', 'http', 'greeting', 'tls', 'http'] as const) {
-    const answers = await ask(address, protocol).then(
-      () => true,
-      () => false,
-    )
+    const answers = await succeeds(ask(address, protocol))
     if (answers) return protocol
   }
   return undefined

@@ -64,7 +64,7 @@ export async function startFleetClients(
     'drill-not-steady',
     `${failing.app} fails at ${failing.address} even before the fault: ${reason}`,
     {
-      remedy: `Nothing was changed. Check the application, and \`holdfast validate fleet ${fleet}\`.`,
+      remedy: `Nothing was changed. Check the application, and \`holdfast fleet validate ${fleet}\`.`,
     },
   )
 }

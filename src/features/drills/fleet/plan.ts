@@ -14,7 +14,7 @@ export interface FleetObservation {
   fleet: string
   margin: number
   checks: readonly CheckResult[]
-  hub: { name: string; fault?: string | undefined }
+  hub: { name: string; fault?: string }
   members: readonly { name: string; state: 'up' | 'drained' | 'down' }[]
   apps: readonly Pick<AppStatus, 'name' | 'clusters' | 'data' | 'pinnedTo' | 'copies' | 'addresses'>[]
 }
@@ -46,11 +46,11 @@ export interface KillPlan {
 }
 
 interface Asked {
-  on?: string | undefined
-  forMs?: number | undefined
-  force?: boolean | undefined
-  leaveDataBehind?: boolean | undefined
-  bounds?: Partial<FleetBounds> | undefined
+  on?: string
+  forMs?: number
+  force?: boolean
+  leaveDataBehind?: boolean
+  bounds?: Partial<FleetBounds>
 }
 
 /** Half of it is for the hub, and half for the start of a pod. */
@@ -128,7 +128,7 @@ export function chooseMember(
     'drill-no-victim',
     `No application of ${fleet} serves on a member that Holdfast manages`,
     {
-      remedy: `See \`holdfast get apps --fleet ${fleet}\`, or name a member with --on.`,
+      remedy: `See \`holdfast fleet apps --fleet ${fleet}\`, or name a member with --on.`,
     },
   )
 }
@@ -154,7 +154,7 @@ export function planKill(
       name,
       killCluster,
       failing.join('; '),
-      `Wait with \`holdfast validate fleet ${name} --wait 5m\``,
+      `Wait with \`holdfast fleet validate ${name} --wait 5m\``,
     )
   if (before.members.filter(({ state }) => state === 'up').length < 2 && !force)
     throw refusal(name, killCluster, 'it cannot lose a cluster', 'Undrain or add a member')

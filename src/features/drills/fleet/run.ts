@@ -1,6 +1,6 @@
 import { doorAddressUnit } from '../../../base/constants.ts'
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
-import { asStep, type Report } from '../../../base/events.ts'
+import { asStep, type Progress, type Report } from '../../../base/events.ts'
 import { untilClear } from '../../../base/until.ts'
 import { servingOn } from '../../fleet/status.ts'
 import { nowMs, sleep } from '../clock.ts'
@@ -35,7 +35,6 @@ const usualTiming = {
   afterwardsMs: 5000,
 }
 
-type Progress = (detail: string) => void
 type Held = Pick<Recorded, 'faultMs' | 'cutOffMs' | 'endedMs' | 'during' | 'stoppedEarly'>
 
 /**
@@ -173,7 +172,7 @@ async function waitForReturn(
 function stopWhenAsked({ signal }: FleetDrillContext, { fleet }: KillPlan): void {
   if (!signal.aborted) return
   throw new HoldfastError('drill-stopped', 'The drill was interrupted; the fleet heals by itself', {
-    remedy: `Watch it with \`holdfast validate fleet ${fleet} --wait 5m\`.`,
+    remedy: `Watch it with \`holdfast fleet validate ${fleet} --wait 5m\`.`,
     exitCode: 130,
   })
 }

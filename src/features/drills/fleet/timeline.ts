@@ -51,7 +51,7 @@ export function fleetTimelineOf({ member, before }: KillPlan, recorded: Recorded
       address,
       intervals: intervalsOf(records, faultMs, intervalMs),
     })),
-    ...(probe ? { probe: intervalsOf(probe.records, faultMs, intervalMs) } : {}),
+    probe: probe && intervalsOf(probe.records, faultMs, intervalMs),
     samples,
     happenings: happenings.sort((a, b) => a.atMs - b.atMs),
   }

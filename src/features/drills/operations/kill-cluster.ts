@@ -7,6 +7,7 @@ import { declaredClusters } from '../../../state/declared.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { drillFormat } from '../../../state/store/marks.ts'
 import type { StateStore } from '../../../state/store/store.ts'
+import { readRecord } from '../../../state/store/store.ts'
 import { withFleetLock } from '../../fleet/operations/session.ts'
 import { observeHealth } from '../../fleet/operations/status.ts'
 import { isForeign, readFleet } from '../../fleet/records.ts'
@@ -23,8 +24,8 @@ import { writeReportFiles } from './write-report.ts'
 
 export interface KillClusterOptions
   extends Pick<DrillOptions, 'on' | 'forMs' | 'seed' | 'force' | 'probe' | 'reportFolder'> {
-  bounds?: Partial<FleetBounds> | undefined
-  leaveDataBehind?: boolean | undefined
+  bounds?: Partial<FleetBounds>
+  leaveDataBehind?: boolean
 }
 
 /**
@@ -97,9 +98,7 @@ async function machinesOf(operation: Operation, member: string, { force }: KillC
 /** The member that a running or killed `kill-cluster` has hit. */
 export async function memberUnderDrill(store: StateStore, fleet: string): Promise<string | undefined> {
   for (const member of (await readFleet(store, fleet)).members) {
-    const stored = await store.get(keys.drill(member))
-    if (stored && drillFormat.parse(stored.value, keys.drill(member)).drill === killCluster.name)
-      return member
+    if ((await readRecord(store, keys.drill(member), drillFormat))?.drill === killCluster.name) return member
   }
   return undefined
 }

@@ -1,4 +1,4 @@
-import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { hasCode, messageOf } from '../../../base/errors.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { openCluster } from '../../../operations/operation.ts'
 import { type Drill, drills, killCluster, randomDrill } from '../catalog.ts'
@@ -38,7 +38,7 @@ export async function listDrills(operation: Operation, cluster: string): Promise
   const context = await openCluster(operation, cluster)
     .then((opened) => openDrillContext(operation, opened))
     .catch((error: unknown) => {
-      if (!(error instanceof HoldfastError) || error.code !== 'cluster-not-made') throw error
+      if (!hasCode(error, 'cluster-not-made')) throw error
     })
   if (!context) return allDrills().map((offer) => ({ ...offer, refusal: `${cluster} is not created yet` }))
   const observation = await context.observer.observe()

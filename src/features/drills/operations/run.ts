@@ -21,19 +21,19 @@ import { writeReport } from './write-report.ts'
 export interface DrillOptions extends Pick<DrillRequest, 'on' | 'forMs' | 'waitsForStrength'> {
   name: string
   /** Default: a new one. */
-  seed?: number | undefined
+  seed?: number
   /** Run the drill even if the cluster is not complete. */
-  force?: boolean | undefined
-  bounds?: Bounds | undefined
-  probe?: URL | undefined
+  force?: boolean
+  bounds?: Bounds
+  probe?: URL
   /** See `DrillContext`. */
-  application?: string | undefined
+  application?: string
   /** Only the client that creates objects, and the first possible victim. This needs no Go. */
-  isPlain?: boolean | undefined
+  isPlain?: boolean
   /** These replace the cloud's own. */
   timing?: Partial<DrillTiming>
   /** Default: a folder in Holdfast's home. */
-  reportFolder?: string | undefined
+  reportFolder?: string
 }
 
 /** How a drill is shown while it runs. */

@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Host } from '../../../base/exec/host.ts'
-import { type Format, jsonFormat } from '../../../base/format.ts'
+import { structFormat } from '../../../base/format.ts'
 import { error, warning } from '../../../base/problems.ts'
-import { listOf, object, objectWith, optional, string } from '../../../base/shape.ts'
+import { listOf, objectWith, optional, string, struct } from '../../../base/shape.ts'
 import { remoteSoftware } from '../../../clouds/software.ts'
 import { connectTo } from '../../../clouds/ssh.ts'
 import { vipError } from '../../../control-plane/kubeadm/checks/check-balancer.ts'
@@ -15,11 +15,12 @@ import {
   startDoor,
   stopDoor,
 } from '../../../control-plane/kubeadm/front-door.ts'
-import { type Door, doorShape, firstFrontPort } from '../../../kube/balancer/front-door.ts'
+import { doorShape, firstFrontPort } from '../../../kube/balancer/front-door.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { keys } from '../../../state/store/keys.ts'
+import { readRecord } from '../../../state/store/store.ts'
 import { readTraits } from '../operations/session.ts'
 import type { DeclaredFleet } from '../records.ts'
 import { desiredDoors, exposedOf, type FrontDoor } from './door.ts'
@@ -32,35 +33,19 @@ const maxHosts = 7
  */
 const forgetAfterMs = 7 * 86_400_000
 
-interface Keeper {
-  member: string
+type Keeper = ReturnType<typeof keeperShape>
+const keeperShape = struct({
+  member: string,
   /** Kept here, because its cluster may leave the fleet. */
-  host: HostSpec
+  host: objectWith<HostSpec>({ name: string, address: string }),
   /** Its own address in the network of the shared one. */
-  own: string
+  own: string,
   /** It should no longer run the front door, but did not answer. RFC 3339. */
-  leftAt?: string | undefined
-}
+  leftAt: optional(string),
+})
 
 /** The hosts that may run the front door, and its last configuration. */
-interface Recorded {
-  keepers: Keeper[]
-  doors: Door[]
-}
-
-const recordFormat: Format<Recorded> = jsonFormat(
-  object<Recorded>({
-    keepers: listOf(
-      object<Keeper>({
-        member: string,
-        host: objectWith<HostSpec>({ name: string, address: string }),
-        own: string,
-        leftAt: optional(string),
-      }),
-    ),
-    doors: listOf(doorShape),
-  }),
-)
+const recordFormat = structFormat({ keepers: listOf(keeperShape), doors: listOf(doorShape) })
 
 interface Visited extends Keeper {
   ssh: Host
@@ -81,8 +66,7 @@ const asRecorded = (some: readonly Visited[]): Keeper[] =>
  */
 async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = false) {
   const key = keys.frontDoor(fleet.name)
-  const stored = await operation.store.get(key)
-  const recorded = stored ? recordFormat.parse(stored.value, key) : { keepers: [], doors: [] }
+  const recorded = (await readRecord(operation.store, key, recordFormat)) ?? { keepers: [], doors: [] }
   const traits = await readTraits(operation, [fleet])
   const candidates = [0, 1]
     .flatMap((at) =>

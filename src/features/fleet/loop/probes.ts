@@ -62,8 +62,8 @@ export function startProbe(first: MemberAccess, onAnswer: () => void): Probe {
 interface Watched {
   askedAt: number
   /** The time of the first observation that found no ready pod. */
-  downAt?: number | undefined
-  outageMs?: number | undefined
+  downAt?: number
+  outageMs?: number
 }
 
 /**

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto'
+import type { Progress } from '../../../base/events.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { applyObject } from '../apply-object.ts'
 import { takeOver } from '../copies.ts'
@@ -28,7 +29,7 @@ export async function actOnFleet(
   session: Session,
   fleet: DeclaredFleet,
   { action, name }: FleetStep,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<unknown> {
   const { api: hub } = reach(session, fleet.hub)
   switch (action) {

@@ -25,14 +25,14 @@ export interface GivenApp {
   /** `words` name the chart for Helm. */
   chart?: { words: string[]; values: readonly Source[] } | undefined
   /** For objects that name none. */
-  namespace?: string | undefined
+  namespace?: string
   /** Default: as before, or all members. */
-  clusters?: number | 'all' | undefined
+  clusters?: number | 'all'
   /** Default: as before. */
-  expose?: readonly string[] | undefined
+  expose?: readonly string[]
   /** Default: as before, or false. */
-  allowsMoves?: boolean | undefined
-  consent?: Consent | undefined
+  allowsMoves?: boolean
+  consent?: Consent
 }
 
 /** Declares an application or a new version of it, once every member that answers has accepted it in a dry run. */

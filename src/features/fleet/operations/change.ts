@@ -28,7 +28,7 @@ export interface FleetChange {
   change(former: DeclaredFleet | undefined): Promise<DeclaredFleet>
   /** Finds the problems that need the running clusters. */
   check?(session: Session, wanted: DeclaredFleet): Promise<Problem[]>
-  consent?: Consent | undefined
+  consent?: Consent
   /** Otherwise the change is only planned, and nothing is stored. */
   carryOut: boolean
 }

@@ -1,5 +1,5 @@
 import { HoldfastError, InvalidInputError } from '../../../base/errors.ts'
-import { asStep } from '../../../base/events.ts'
+import { asStep, type Progress } from '../../../base/events.ts'
 import { dataLoss, describeLoss } from '../../../core/plan/data-loss.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { andList } from '../../../spec/nearest.ts'
@@ -24,7 +24,7 @@ function appToDelete({ name: fleet, apps }: DeclaredFleet, name: string): App {
     throw new InvalidInputError(
       `${fleet} has no application "${name}"`,
       [],
-      `See \`holdfast get apps --fleet ${fleet}\`.`,
+      `See \`holdfast fleet apps --fleet ${fleet}\`.`,
     )
   const dependants = dependantsOf(app, apps)
   if (dependants.length === 0) return app
@@ -60,7 +60,7 @@ export function deleteApp(operation: Operation, fleetName: string, name: string)
           'fleet-not-ready',
           `${name} cannot be deleted, because ${andList(silent)} gave no answer`,
           {
-            remedy: `Wait, or leave a dead member out with \`holdfast update fleet ${fleetName} --members LIST --yes\`.`,
+            remedy: `Wait, or leave a dead member out with \`holdfast fleet update ${fleetName} --members LIST --yes\`.`,
             exitCode: 3,
           },
         )
@@ -80,7 +80,7 @@ async function removeFromHub(
   session: Session,
   fleet: DeclaredFleet,
   app: App,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<void> {
   const { api } = reach(session, fleet.hub)
   const profiles = [workloadProfile, baseProfile].map((named) => `${hubPaths.profiles}/${named(app.name)}`)

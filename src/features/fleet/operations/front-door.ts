@@ -1,4 +1,5 @@
 import { messageOf, type Problem } from '../../../base/errors.ts'
+import type { Progress } from '../../../base/events.ts'
 import { rethrowTooNew } from '../../../base/format.ts'
 import { warning } from '../../../base/problems.ts'
 import { until } from '../../../base/until.ts'
@@ -26,7 +27,7 @@ export const frontDoorOf = (fleet: DeclaredFleet): FrontDoor => doors[doorKindOf
 export async function setFrontDoor(
   session: Session,
   fleet: DeclaredFleet,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<void> {
   const { report, stop } = session.operation
   const hasAll = async (): Promise<boolean> => {
@@ -34,7 +35,7 @@ export async function setFrontDoor(
     return stop.aborted || (await desiredDoors(session, fleet, [])).isComplete
   }
   if (!(await until(hasAll, { timeoutMs: addressWaitMs, everyMs: 500 }))) {
-    const message = `A member has no address for a Service yet. See \`holdfast validate fleet ${fleet.name}\`.`
+    const message = `A member has no address for a Service yet. See \`holdfast fleet validate ${fleet.name}\`.`
     report({ type: 'warning', message })
   }
   await frontDoorOf(fleet).set(session, fleet)
@@ -71,7 +72,7 @@ export async function doorErrors(session: Session, fleet: DeclaredFleet): Promis
   try {
     const { isComplete, isCurrent, problems } = await frontDoorOf(fleet).observe(session, fleet, true)
     if (!isComplete) return ['a member has no address for an exposed Service that the front door can use']
-    return isCurrent ? problems : [`it is outdated. Run \`holdfast update fleet ${fleet.name} --yes\``]
+    return isCurrent ? problems : [`it is outdated. Run \`holdfast fleet update ${fleet.name} --yes\``]
   } catch (error) {
     if (error instanceof KubeApiError) throw error
     return [rethrowTooNew(error) ?? messageOf(error)]

@@ -1,4 +1,5 @@
 import { HoldfastError } from '../../../base/errors.ts'
+import type { Progress } from '../../../base/events.ts'
 import { retry, untilClear } from '../../../base/until.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { applyObject, deleteObject } from '../apply-object.ts'
@@ -41,11 +42,7 @@ export async function prepareHub(session: Session, fleet: Fleet): Promise<void> 
   )
 }
 
-export async function startEngine(
-  session: Session,
-  fleet: Fleet,
-  progress: (detail: string) => void,
-): Promise<void> {
+export async function startEngine(session: Session, fleet: Fleet, progress: Progress): Promise<void> {
   const { api } = reach(session, fleet.hub)
   for (const object of hubPrograms(fleet, await programsOf(session, fleet)).objects)
     await applyObject(api, object)
@@ -57,7 +54,7 @@ export async function waitOn(
   { operation }: Session,
   { hub }: Fleet,
   obstacle: () => Promise<string | undefined>,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<void> {
   const poll = (): Promise<string | undefined> => {
     throwIfInterrupted(operation)
@@ -66,7 +63,7 @@ export async function waitOn(
   const reason = await untilClear(poll, { ...waitOptions, progress })
   if (reason === undefined) return
   throw new HoldfastError('fleet-not-ready', `The hub makes no progress: ${reason}`, {
-    remedy: `See \`holdfast --name ${hub} kubectl -n ${hubNamespace} logs deployment/engine\`, and run the command again.`,
+    remedy: `See \`holdfast --cluster ${hub} kubectl -n ${hubNamespace} logs deployment/engine\`, and run the command again.`,
     exitCode: 3,
   })
 }
@@ -76,11 +73,7 @@ export async function stopEngine(hub: KubeApi): Promise<void> {
 }
 
 /** Stops the engine first, so that it removes nothing from the members. */
-export async function clearHub(
-  session: Session,
-  fleet: Fleet,
-  progress: (detail: string) => void,
-): Promise<void> {
+export async function clearHub(session: Session, fleet: Fleet, progress: Progress): Promise<void> {
   const { api } = reach(session, fleet.hub)
   await stopEngine(api)
   const hasAny = async (path: string, what: string): Promise<string | undefined> =>

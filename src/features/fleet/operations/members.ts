@@ -10,14 +10,14 @@ import { changeDeclaredFleet, changeFleet, type FleetPlan } from './change.ts'
 
 /** What is left out stays as it is. */
 export interface GivenFleet {
-  hub?: string | undefined
-  members?: string[] | undefined
+  hub?: string
+  members?: string[]
   /** Of members that Holdfast did not create. */
-  kubeconfigs?: ForeignMember[] | undefined
-  downAfterMs?: number | undefined
+  kubeconfigs?: ForeignMember[]
+  downAfterMs?: number
   /** The value `none` removes the address or the zone. */
-  address?: string | undefined
-  dnsZone?: string | undefined
+  address?: string
+  dnsZone?: string
 }
 
 const defaultDownAfterMs = 15_000
@@ -55,7 +55,7 @@ export function createFleet(
       return changed({ name, hub, members, drained: [], downAfterMs: defaultDownAfterMs, apps: [] }, given)
     if (former.hub === hub && former.members.join() === members.join()) return changed(former, given)
     throw new HoldfastError('fleet-exists', `The fleet ${name} already exists with other clusters`, {
-      remedy: `Change it with \`holdfast update fleet ${name}\`, or choose another name.`,
+      remedy: `Change it with \`holdfast fleet update ${name}\`, or choose another name.`,
       exitCode: 4,
     })
   }

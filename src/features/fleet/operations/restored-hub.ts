@@ -1,11 +1,12 @@
 import { messageOf } from '../../../base/errors.ts'
-import { type Format, jsonFormat } from '../../../base/format.ts'
-import { object, string } from '../../../base/shape.ts'
+import { structFormat } from '../../../base/format.ts'
+import { string } from '../../../base/shape.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { withAdminApi } from '../../../operations/access/admin-entry.ts'
 import type { Cluster, Operation, RestoreHooks } from '../../../operations/operation.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { keys } from '../../../state/store/keys.ts'
+import { readRecord } from '../../../state/store/store.ts'
 import { hubNamespace, marks } from '../engine-api.ts'
 import { readFromHub } from '../hub-records.ts'
 import {
@@ -22,19 +23,17 @@ import { withSession } from './session.ts'
 
 /**
  * A hub that gets older data would act on it at once: it would finish removing a copy that has since become the only
- * one, or apply a version without the newer claims. So its rights are revoked first, and `update fleet` then resets it.
+ * one, or apply a version without the newer claims. So its rights are revoked first, and `fleet update` then resets it.
  */
 
 type Accesses = ReadonlyMap<string, MemberAccess>
 
 const timeoutMs = 3_000
 
-const markFormat: Format<{ hub: string }> = jsonFormat(object({ hub: string }))
+const markFormat = structFormat({ hub: string })
 
 export async function isHubRestored({ store }: Operation, { name, hub }: Fleet): Promise<boolean> {
-  const key = keys.restoredHub(name)
-  const stored = await store.get(key)
-  return stored !== undefined && markFormat.parse(stored.value, key).hub === hub
+  return (await readRecord(store, keys.restoredHub(name), markFormat))?.hub === hub
 }
 
 export const hubFence: RestoreHooks = { beforeOlderData: fenceHub, afterOlderData: fenceRestoredHub }
@@ -112,7 +111,7 @@ async function dismiss(operation: Operation, fleet: Fleet, accesses: Accesses | 
   await operation.store.put(keys.restoredHub(name), markFormat.write({ hub }))
   const missed = await dismissEverywhere(operation.fork({}), fleet, accesses)
   const risk = missed.length > 0 ? ` It may keep its rights on ${andList(missed)}.` : ''
-  const message = `${hub} is the hub of ${name}, and moves nothing until you run \`holdfast update fleet ${name} --yes\`.${risk}`
+  const message = `${hub} is the hub of ${name}, and moves nothing until you run \`holdfast fleet update ${name} --yes\`.${risk}`
   operation.report({ type: 'warning', message })
 }
 

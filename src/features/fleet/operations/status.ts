@@ -28,7 +28,7 @@ export interface FleetHealth {
   margin: number
   checks: CheckResult[]
   /** `fault` says why nothing moves. */
-  hub: { name: string; fault?: string | undefined }
+  hub: { name: string; fault?: string }
   members: MemberStatus[]
   apps: readonly AppStatus[]
 }
@@ -38,7 +38,7 @@ async function factsOf(session: Session, fleet: DeclaredFleet): Promise<FleetFac
   const isRestored = await isHubRestored(session.operation, fleet)
   const hub = isRestored ? undefined : session.reached.get(fleet.hub)?.api
   const whyNoHub = isRestored
-    ? `${fleet.hub} was restored. Run \`holdfast update fleet ${fleet.name} --yes\``
+    ? `${fleet.hub} was restored. Run \`holdfast fleet update ${fleet.name} --yes\``
     : `${fleet.hub} does not answer: ${session.silent.get(fleet.hub)}`
   const { members: registered, apps: placed } = await observeHub(hub)
   const failed = hub && registered.length > 0 ? await engineFailures(hub) : []

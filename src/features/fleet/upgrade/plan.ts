@@ -98,7 +98,7 @@ export function planFleetUpgrade(
           `Undrain or add a member, or accept an outage with \`holdfast upgrade cluster ${one}\`.`,
         ),
       ),
-      ...blocking.map((problem) => error(name, problem, `See \`holdfast validate fleet ${name}\`.`)),
+      ...blocking.map((problem) => error(name, problem, `See \`holdfast fleet validate ${name}\`.`)),
     ],
   }
 }

@@ -1,22 +1,21 @@
-import { type Format, jsonFormat } from '../../../base/format.ts'
-import { boolean, object, string } from '../../../base/shape.ts'
+import type { RecordOf } from '../../../base/format.ts'
+import { structFormat } from '../../../base/format.ts'
+import { boolean, string } from '../../../base/shape.ts'
 import { keys } from '../../../state/store/keys.ts'
 import type { StateStore } from '../../../state/store/store.ts'
+import { readRecord } from '../../../state/store/store.ts'
 
 /** One cluster's part of a fleet's upgrade. It is stored from before its first step until after its last. */
-export interface Turn {
-  cluster: string
+export type Turn = RecordOf<typeof turnFormat>
+const turnFormat = structFormat({
+  cluster: string,
   /** The upgrade drains this member, so it also undrains it. A member that the user drained stays drained. */
-  isOwnDrain: boolean
-}
-
-const turnFormat: Format<Turn> = jsonFormat(object<Turn>({ cluster: string, isOwnDrain: boolean }))
+  isOwnDrain: boolean,
+})
 
 /** The turn of an upgrade that runs, failed or was killed. */
 export async function readTurn(store: StateStore, fleet: string): Promise<Turn | undefined> {
-  const key = keys.upgradeTurn(fleet)
-  const stored = await store.get(key)
-  return stored && turnFormat.parse(stored.value, key)
+  return readRecord(store, keys.upgradeTurn(fleet), turnFormat)
 }
 
 export async function writeTurn(store: StateStore, fleet: string, turn: Turn | undefined): Promise<void> {

@@ -88,13 +88,13 @@ async function untilPassing(
   )
   if (failing.length === 0) return
   throw new HoldfastError('fleet-not-ready', failing.join('\n'), {
-    remedy: `See \`holdfast validate fleet ${fleet}\`.`,
+    remedy: `See \`holdfast fleet validate ${fleet}\`.`,
     exitCode: 3,
   })
 }
 
 const howToContinue = (fleet: string, { cluster, isOwnDrain }: Turn): string =>
-  `Run the same \`holdfast upgrade fleet ${fleet}\` command again to continue.${isOwnDrain ? ` ${cluster} stays drained until then, or until \`holdfast fleet undrain ${fleet} ${cluster}\`.` : ''}`
+  `Run the same \`holdfast fleet upgrade ${fleet}\` command again to continue.${isOwnDrain ? ` ${cluster} stays drained until then, or until \`holdfast fleet undrain ${fleet} ${cluster}\`.` : ''}`
 
 const interrupted = (fleet: string, turn: Turn): HoldfastError =>
   new HoldfastError('interrupted', `Stopped at ${turn.cluster}. Everything done so far is kept.`, {

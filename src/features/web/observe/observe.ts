@@ -1,4 +1,5 @@
 import { nodeLeasesPath } from '../../../base/constants.ts'
+import { succeeds } from '../../../base/errors.ts'
 import type { Cloud } from '../../../clouds/cloud.ts'
 import type { ControlPlane } from '../../../control-plane/control-plane.ts'
 import type { Inventory, Machine } from '../../../core/inventory.ts'
@@ -53,10 +54,7 @@ export function continuousObserver(
       Promise.all(
         masters.map(async (one) => ({
           name: one.id,
-          up: await ask(one, readinessPath).then(
-            () => true,
-            () => false,
-          ),
+          up: await succeeds(ask(one, readinessPath)),
         })),
       )
     // A load balancer that finds no apiserver in time still uses those that are only slow.

@@ -17,7 +17,7 @@ interface Actions {
 }
 
 /** The buttons of the cluster or fleet at this path. */
-export function useActions(path: string, answer: Answer<{ job?: Job | undefined }> | undefined): Actions {
+export function useActions(path: string, answer: Answer<{ job?: Job }> | undefined): Actions {
   const [asked, setAsked] = useState<Offer>()
   const [failure, setFailure] = useState<string>()
   const job = answer?.content.job

@@ -8,8 +8,8 @@ const limitMs = 15_000
 
 /** The overview has neither. */
 export interface Place {
-  cluster?: string | undefined
-  fleet?: string | undefined
+  cluster?: string
+  fleet?: string
 }
 
 /** Moves a token out of the address, so that it is in no bookmark or screenshot. @returns what the address names */
@@ -44,8 +44,8 @@ export async function ask<T>(path: string, method = 'GET', body?: unknown): Prom
 }
 
 export interface Live<T> {
-  answer?: Answer<T> | undefined
-  error?: string | undefined
+  answer?: Answer<T>
+  error?: string
 }
 
 /** Polls while the page is visible. The last answer stays after an error. */

@@ -7,16 +7,16 @@ import type { FleetApp, FleetCluster, FleetMember, FleetStatus, Headline, Level,
 
 /** What the page says about a fleet. Pure. */
 
-/** What `validate fleet` found. */
+/** What `fleet validate` found. */
 export interface Health {
   margin: number
   checks: readonly CheckResult[]
-  hub: { name: string; fault?: string | undefined }
+  hub: { name: string; fault?: string }
   members: readonly { name: string; state: 'up' | 'drained' | 'down'; reason: string }[]
   apps: readonly {
     name: string
     clusters: number | 'all'
-    pinnedTo?: readonly string[] | undefined
+    pinnedTo?: readonly string[]
     copies: readonly { member: string; serves: boolean; why: string }[]
     addresses: FleetApp['addresses']
     faults: readonly string[]

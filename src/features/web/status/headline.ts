@@ -108,7 +108,7 @@ function withoutQuorum(situation: Situation, masters: readonly MachineStatus[]):
     return {
       ...common,
       text: 'Quorum lost: start etcd',
-      detail: `Stopped on purpose: ${stopped}. Run \`holdfast component start --name ${cluster}\`.`,
+      detail: `Stopped on purpose: ${stopped}. Run \`holdfast component start --cluster ${cluster}\`.`,
     }
   const advice = `\`holdfast recover ${cluster}\` shows what is left, and changes nothing without --yes.`
   return isOverdue(situation, 'critical')

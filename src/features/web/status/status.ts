@@ -19,13 +19,13 @@ export interface Known<T> {
 
 export interface Summary {
   name: string
-  cloud?: string | undefined
-  kubernetesVersion?: string | undefined
+  cloud?: string
+  kubernetesVersion?: string
   headline: Headline
   masters: { running: number; wanted: number }
   workers: { running: number; wanted: number }
   /** When the machines and etcd were last observed. */
-  seenMs?: number | undefined
+  seenMs?: number
 }
 
 export type MemberState =
@@ -46,10 +46,10 @@ export interface MachineStatus {
   level: Level
   /** In a few words. */
   state: string
-  kubernetesVersion?: string | undefined
+  kubernetesVersion?: string
   members: { etcd: string; state: MemberState }[]
   /** Whether the load balancer uses its apiserver; missing if that is unknown. */
-  isBalanced?: boolean | undefined
+  isBalanced?: boolean
   /** Components that were stopped on purpose. */
   stopped: string[]
   /** What its agent is waiting for, and what happens to it if it is broken. */
@@ -74,9 +74,9 @@ export interface Offer {
   action: Action | FleetAction
   label: string
   /** What happens. An offer that has this asks before it acts. */
-  warning?: string | undefined
+  warning?: string
   /** Why the command would refuse it now. */
-  refusal?: string | undefined
+  refusal?: string
 }
 
 export interface TimelineEntry {
@@ -93,7 +93,7 @@ export interface ClusterStatus extends Summary {
   /** Each change of the headline's level, oldest first. */
   levels: { atMs: number; level: Level }[]
   /** null if there is none. */
-  backup: Known<{ id: string; takenMs: number; copiedTo?: string | undefined } | null>
+  backup: Known<{ id: string; takenMs: number; copiedTo?: string } | null>
   /** The first to expire on the masters. */
   certificates: Known<{ name: string; machine: string; isCa: boolean; expiresMs: number }[]>
   /** The steps of `update cluster`. */
@@ -110,7 +110,7 @@ export interface Job {
   title: string
   state: 'running' | 'done' | 'missed' | 'failed'
   startedMs: number
-  steps: { id: string; title: string; state: 'running' | 'done' | 'failed'; detail?: string | undefined }[]
+  steps: { id: string; title: string; state: 'running' | 'done' | 'failed'; detail?: string }[]
   /** Notes and warnings, then its result or its error. */
   lines: string[]
   drill?: {
@@ -125,7 +125,7 @@ export interface Job {
 }
 
 export interface ClusterView extends ClusterStatus {
-  job?: Job | undefined
+  job?: Job
   /** The fleet that it belongs to. */
   fleet?: { name: string; isHub: boolean } | undefined
 }
@@ -148,12 +148,12 @@ export interface FleetCluster {
   /** In a few words. */
   state: string
   /** What is wrong with it. */
-  note?: string | undefined
+  note?: string
 }
 
 export interface FleetMember extends FleetCluster {
   copies: { app: string; serves: boolean; why: string }[]
-  offer?: Offer | undefined
+  offer?: Offer
 }
 
 export interface FleetApp {
@@ -167,17 +167,17 @@ export interface FleetApp {
 
 export interface FleetStatus extends FleetSummary, Pick<ClusterStatus, 'levels' | 'troubles'> {
   /** When the last observation ended. */
-  seenMs?: number | undefined
+  seenMs?: number
   /** Missing if the declaration cannot be read. */
   hub?: FleetCluster
   members: FleetMember[]
   apps: FleetApp[]
-  /** The checks of `validate fleet` that fail. */
+  /** The checks of `fleet validate` that fail. */
   failing: { title: string; reason: string }[]
 }
 
 export interface FleetView extends FleetStatus {
-  job?: Job | undefined
+  job?: Job
 }
 
 /** Every answer has the server's time, because the browser's clock may differ behind a tunnel. */
