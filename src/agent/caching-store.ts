@@ -7,7 +7,7 @@ const awakeMs = 20_000
  * Parts of the agent read the same few records every few seconds, and some stores charge for each request. This store
  * caches the answers while the cluster is idle. Conditional writes are still checked by the real store.
  */
-export interface CachingStore extends StateStore {
+interface CachingStore extends StateStore {
   /** Bypasses the cache for a while, because the cluster is changing. */
   wake(): void
 }

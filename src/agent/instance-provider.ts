@@ -39,7 +39,6 @@ export interface InstanceProvider {
   terminate(machineId: string): Promise<void>
   /** How long a machine may take from its start or its `restart` until it is a ready node. */
   readonly bootMs: number
-  /** The state store with this machine's rights. */
   store(): StateStore
   /** Whether the store lets a worker read only its own join token. */
   readonly keepsTokensApart?: boolean

@@ -4,7 +4,6 @@ import { command } from './command.ts'
 /** The agent is the only process below the command line that prints. Its output goes to the journal. */
 export const print = (line: string): void => void process.stdout.write(`${line}\n`)
 
-/** Prints a task's answer. */
 export const printAnswer = (answer: string): void => void process.stdout.write(answer)
 
 /** Why each part waits. */

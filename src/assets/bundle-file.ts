@@ -51,7 +51,7 @@ const contentsSchema = z.object({
   ),
 })
 
-export type BundledAsset = z.infer<typeof contentsSchema>['assets'][number]
+type BundledAsset = z.infer<typeof contentsSchema>['assets'][number]
 
 const contentsName = 'holdfast-bundle.json'
 const archiveName = (asset: { name: string }): string => `${asset.name}.tar.zst`

@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import { hasCode } from '../base/errors.ts'
+import { warn } from '../base/events.ts'
 import { type Architecture, architecture } from './architecture.ts'
 import type { Asset } from './cache.ts'
 import { programRoot, programsRecipe } from './debian/programs.ts'
@@ -40,10 +41,7 @@ export async function obtainBusybox(context: AssetContext): Promise<Asset | unde
     return await obtain(busyboxRecipe(), context)
   } catch (error) {
     if (!hasCode(error, 'download-failed')) throw error
-    context.report({
-      type: 'warning',
-      message: `There is no image for the demo's application: ${error.message}`,
-    })
+    warn(context.report, `There is no image for the demo's application: ${error.message}`)
     return undefined
   }
 }

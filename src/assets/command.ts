@@ -3,7 +3,7 @@ import { HoldfastError } from '../base/errors.ts'
 import { failedToStart, runProcess } from '../base/exec/run.ts'
 import { withoutPasswords } from '../base/system/proxy.ts'
 
-export interface CommandOptions {
+interface CommandOptions {
   cwd?: string
   /** Replaces environment variables of the same name; undefined removes one. */
   env?: NodeJS.ProcessEnv

@@ -14,7 +14,7 @@ const startTimeoutMs = 30_000
 const stopTimeoutMs = 20_000
 const importTimeoutMs = 300_000
 
-export interface TemplateSources {
+interface TemplateSources {
   /** Has containerd and ctr. */
   readonly binDir: string
   /** Has the OCI archives. */

@@ -1,4 +1,5 @@
 import { messageOf } from '../base/errors.ts'
+import { warn } from '../base/events.ts'
 import { type Architecture, isNative } from './architecture.ts'
 import { obtainBusybox } from './busybox.ts'
 import { readAsset } from './cache.ts'
@@ -51,7 +52,7 @@ export async function fetchAssets(given: AssetOptions): Promise<{ isComplete: bo
   if (!isNative(arch)) {
     await obtain(kubectlRecipe(kubernetes), context).catch((error: unknown) => {
       if (!bundle || stop?.aborted) throw error
-      report({ type: 'warning', message: `There is no kubectl for this computer: ${messageOf(error)}` })
+      warn(report, `There is no kubectl for this computer: ${messageOf(error)}`)
     })
   }
   return { isComplete }

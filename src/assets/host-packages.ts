@@ -3,7 +3,7 @@ import { access, constants, mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, isAbsolute, join } from 'node:path'
 import { HoldfastError, succeeds } from '../base/errors.ts'
-import { asStep, type Progress, type Report } from '../base/events.ts'
+import { asStep, type Progress, type Report, warn } from '../base/events.ts'
 import { hostLockFile, withHostLock } from '../base/system/host-lock.ts'
 import { runCommand } from './command.ts'
 import { debianEnvironment } from './debian/sources.ts'
@@ -59,7 +59,6 @@ const installTimeoutMs = 900_000
 /** Longer than another process needs to update the lists and install the packages. */
 const lockTimeoutMs = 3_600_000
 
-/** Returns the entries that are missing on this host. */
 export async function missingPackages(
   wanted: readonly HostPackage[] = hostPackages,
   env: NodeJS.ProcessEnv = process.env,
@@ -76,11 +75,10 @@ async function isThere(tool: string, dirs: readonly string[]): Promise<boolean> 
   return found.includes(true)
 }
 
-/** Whether apt manages this host's packages. */
 export const hasApt = async (env: NodeJS.ProcessEnv = process.env): Promise<boolean> =>
   isDebianLike && (await missingPackages([{ tool: 'apt-get', package: 'apt', reason: '' }], env)).length === 0
 
-export interface InstallOptions {
+interface InstallOptions {
   readonly report: Report
   /** Stops before the next step starts. */
   readonly stop?: AbortSignal
@@ -135,7 +133,7 @@ async function installWithApt(
   progress('reading the package lists')
   // Another repository's broken list must not prevent the installation of packages that are available.
   await runCommand('apt-get', ['update', ...lockWait], { env: quiet, timeoutMs: updateTimeoutMs }).catch(
-    (error: Error) => report({ type: 'warning', message: error.message }),
+    (error: Error) => warn(report, error.message),
   )
   // An upgrade keeps configuration files that the user has changed.
   const keep = ['-o', 'Dpkg::Options::=--force-confold', '--no-remove']
@@ -167,8 +165,7 @@ async function announceSideEffects(
     const message = `${what} would remove ${removed.join(', ')}. No package was changed.`
     throw new HoldfastError('host-packages-missing', message, { remedy })
   }
-  if (upgraded.length > 0)
-    report({ type: 'warning', message: `${what} also upgrades ${upgraded.join(', ')} on this host.` })
+  if (upgraded.length > 0) warn(report, `${what} also upgrades ${upgraded.join(', ')} on this host.`)
 }
 
 const installYourself = (packages: readonly string[]): string =>

@@ -4,7 +4,7 @@ import { sha256Of } from '../base/digest.ts'
 import { sha256OfStream } from '../base/exec/local.ts'
 
 /** One file of an asset. Symbolic links have their target instead of a size. */
-export interface ManifestEntry {
+interface ManifestEntry {
   path: string
   sha256: string
   size: number

@@ -56,7 +56,7 @@ export interface Release {
   readonly files: readonly ReleaseFile[]
 }
 
-export interface ReleaseFile {
+interface ReleaseFile {
   /** Relative to the site's base URL. */
   readonly path: string
   /** The published checksum: either a bare SHA-256 or lines of `SHA256 NAME`. */
@@ -98,7 +98,7 @@ export const githubRelease = (
   }
 }
 
-export interface FetchReleaseOptions extends DownloadOptions {
+interface FetchReleaseOptions extends DownloadOptions {
   /** Complete and partial downloads are kept here until the whole release is there. */
   downloads: string
 }

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { kubernetes } from '../base/constants.ts'
 import { sha256Of } from '../base/digest.ts'
 import { HoldfastError, hasCode, messageOf } from '../base/errors.ts'
-import { asStep, type Progress, type Report } from '../base/events.ts'
+import { asStep, type Progress, type Report, warn } from '../base/events.ts'
 import { withHostLock } from '../base/system/host-lock.ts'
 import { type Architecture, architecture, nodeArch } from './architecture.ts'
 import type { BuildCost, BuildEstimate } from './build-estimate.ts'
@@ -110,14 +110,13 @@ export async function obtain(recipe: Recipe, context: AssetContext): Promise<Ass
         return withHostLock(lock, { onWait, timeoutMs: longestMakingMs }, async () => {
           const meanwhile = await readCached()
           if (meanwhile.asset) return meanwhile.asset
-          if (meanwhile.damage)
-            context.report({ type: 'warning', message: madeAgain(recipe, meanwhile.damage) })
+          if (meanwhile.damage) warn(context.report, madeAgain(recipe, meanwhile.damage))
           const { outdated } = meanwhile
           const fill = (dir: string) => make(recipe, id, dir, context, progress)
           const made = await publishAsset(context.cache, id, fill, outdated && 'outdated').catch(
             (error: unknown) => {
               if (!outdated || context.stop?.aborted) throw error
-              context.report({ type: 'warning', message: notRenewed(recipe, error) })
+              warn(context.report, notRenewed(recipe, error))
               return outdated
             },
           )
@@ -172,7 +171,7 @@ async function make(
     progress('reading the bundle')
     if (await context.bundle.extract(id, dir)) return 'bundle'
     const message = `${context.bundle.file} does not have ${recipe.title} as this release needs it. Make bundles with the release and the Kubernetes version that will use them.`
-    context.report({ type: 'warning', message })
+    warn(context.report, message)
   }
   const { env, report, stop, estimate } = context
   const failure = await download(recipe, dir, context, progress)
@@ -182,7 +181,7 @@ async function make(
     const message = [failure.message, 'Building from source instead.', failure.remedy]
       .filter(Boolean)
       .join(' ')
-    report({ type: 'warning', message })
+    warn(report, message)
   }
   if (recipe.tools) await installMissing({ report, stop, env, wanted: recipe.tools })
   await recipe.build(dir, { env, progress, stop, timeLeft: estimate?.(recipe) })

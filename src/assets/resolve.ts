@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { hasCode, messageOf } from '../base/errors.ts'
-import { type Report, withoutRepeats } from '../base/events.ts'
+import { type Report, warn, withoutRepeats } from '../base/events.ts'
 import { type Architecture, architecture } from './architecture.ts'
 import { buildEstimate } from './build-estimate.ts'
 import { type Asset, readAsset } from './cache.ts'
@@ -72,7 +72,7 @@ export async function resolveAssets(options: Omit<AssetOptions, 'architecture'>)
   const days = await rootOutdatedDays(root.dir)
   if (days !== undefined) {
     const message = `The Debian packages of the machines are ${days} days old and lack security updates. Run \`holdfast assets fetch\`: machines created after that get the updates.`
-    options.report({ type: 'warning', message })
+    warn(options.report, message)
   }
   return {
     ...foldersOf(made),
@@ -228,7 +228,7 @@ async function obtainIfBuilt(
   } catch (error) {
     const unbuilt = ['asset-command-missing', 'asset-command-failed']
     if (!hasCode(error, ...unbuilt)) throw error
-    context.report({ type: 'warning', message: `${otherwise}: ${messageOf(error)}` })
+    warn(context.report, `${otherwise}: ${messageOf(error)}`)
     return undefined
   }
 }

@@ -13,7 +13,6 @@ export type TarEntry =
 
 const blockBytes = 512
 
-/** An entry with the given text. */
 export const textEntry = (path: string, text: string, mode = 0o644): TarEntry => {
   const content = Buffer.from(text)
   return {

@@ -1,5 +1,5 @@
 /** The details of every Holdfast error, so that the command line can print them all the same way. */
-export interface ErrorDetails {
+interface ErrorDetails {
   /** What the user can do next, as a full sentence. */
   remedy?: string
   cause?: unknown
@@ -43,6 +43,28 @@ export interface Problem {
   /** 1-based. */
   column?: number
 }
+
+export const error = (path: string, message: string, remedy?: string): Problem => ({
+  severity: 'error',
+  path,
+  message,
+  ...(remedy === undefined ? {} : { remedy }),
+})
+
+/** A problem that keeps a declaration from being deployed, but not from being stored. */
+export const blocker = (...given: Parameters<typeof error>): Problem => ({
+  ...error(...given),
+  blocks: 'update',
+})
+
+export const warning = (...given: Parameters<typeof error>): Problem => ({
+  ...error(...given),
+  severity: 'warning',
+})
+
+/** Keeps the first problem with each message. */
+export const withoutRepeats = (problems: readonly Problem[]): Problem[] =>
+  problems.filter((one, index) => problems.findIndex(({ message }) => message === one.message) === index)
 
 /** All problems of one input together. Nothing was changed when this is thrown. */
 export class InvalidInputError extends HoldfastError {

@@ -19,6 +19,8 @@ export type Progress = (detail: string) => void
 
 export const silent: Report = () => {}
 
+export const warn = (report: Report, message: string): void => report({ type: 'warning', message })
+
 /** Reports a repeated warning at most once every `everyMs`. */
 export function withoutRepeats(report: Report, now: () => number, everyMs = 10 * 60_000): Report {
   const reportedAt = new Map<string, number>()

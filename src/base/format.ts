@@ -1,6 +1,5 @@
 import { HoldfastError, hasCode } from './errors.ts'
-import type { Struct } from './shape.ts'
-import { isObject, type Shape, ShapeError, struct } from './shape.ts'
+import { isObject, type Shape, ShapeError, type Struct, struct } from './shape.ts'
 
 /** A newer release wrote this. It is not damaged, and nothing may change it or act on it. */
 export class FormatTooNewError extends HoldfastError {

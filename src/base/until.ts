@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
-export interface WaitOptions {
+interface WaitOptions {
   timeoutMs: number
   /** The pause between two checks. */
   everyMs: number

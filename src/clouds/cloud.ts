@@ -1,6 +1,5 @@
 import type { MachineAssets } from '../assets/machine-assets.ts'
-import type { Problem } from '../base/errors.ts'
-import { HoldfastError } from '../base/errors.ts'
+import { HoldfastError, type Problem } from '../base/errors.ts'
 import type { Report } from '../base/events.ts'
 import type { Host } from '../base/exec/host.ts'
 import type { Home } from '../base/system/home.ts'
@@ -66,7 +65,7 @@ export interface FaultSupport {
   storeFolder: string | undefined
 }
 
-export interface MachineLimits {
+interface MachineLimits {
   /** How many machines can get a large file at the same time. */
   transfersAtOnce: number
   /** How long a killed machine or its successor may take to run. */

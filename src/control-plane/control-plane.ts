@@ -32,7 +32,6 @@ export interface ControlPlaneProvider extends Provisioner, MachineAgents {
 
 /** Reaches the agents of single machines. It needs neither the cluster nor the state store. */
 export interface MachineAgents {
-  /** The components that a master runs. */
   readonly masterComponents: readonly ComponentName[]
   /** Runs commands on a machine as root, once it has the agent's files in /opt/holdfast. */
   agentHost(machineId: string): Promise<Host>
@@ -112,7 +111,6 @@ export interface SurveyQuestion {
   chosen?: string
   /** Masters that will never come back. */
   gone?: readonly string[]
-  /** The backups of the cluster with this UUID. */
   backups(uuid: string): Promise<Backup[]>
   /** Shows the part that takes time as a step. */
   asStep<T>(action: (progress: Progress) => Promise<T>): Promise<T>

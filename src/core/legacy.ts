@@ -1,4 +1,4 @@
-import type { Problem } from '../base/errors.ts'
+import { error, type Problem } from '../base/errors.ts'
 import type { Declaration } from '../spec/types.ts'
 import type { Inventory, Machine } from './inventory.ts'
 import type { PlanStep } from './steps.ts'
@@ -26,12 +26,7 @@ export function legacyProblems(
 ): Problem[] {
   const legacy = machines.filter(isLegacy)
   const refusal = (path: string, message: string): Problem[] => [
-    {
-      severity: 'error',
-      path,
-      message,
-      remedy: `Leave this change for later. ${replaceLegacyMachines(cluster.metadata.name)}`,
-    },
+    error(path, message, `Leave this change for later. ${replaceLegacyMachines(cluster.metadata.name)}`),
   ]
   // Nothing records where their images are, and new machines need those during an upgrade.
   const older = legacy.find(({ userData }) => userData?.kubernetesVersion !== cluster.spec.kubernetesVersion)

@@ -78,7 +78,7 @@ export type NodeStep = StepDescription & {
 }
 
 /** Removes the members of one seat from both etcd clusters. */
-export type EtcdStep = StepDescription & {
+type EtcdStep = StepDescription & {
   action: 'remove-member'
   seat: string
   group: string
@@ -106,7 +106,7 @@ export const isCloudStep = (step: PlanStep): step is CloudStep =>
   )
 
 /** What a step can do on existing hosts. */
-export type HostsAction =
+type HostsAction =
   | 'install-programs'
   | 'found-cluster'
   | 'join-hosts'

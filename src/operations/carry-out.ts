@@ -3,12 +3,11 @@ import type { PlanStep } from '../core/steps.ts'
 import type { Journal } from './journal.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 
-export interface Around {
+interface Around {
   journal?: Journal
   before?: (batch: readonly PlanStep[]) => Promise<void>
 }
 
-/** Carries out one step. */
 export type Act = (step: PlanStep, progress: Progress) => Promise<void>
 
 /** Carries out steps one after the other, except those marked `beside`. Stops between steps when asked to. */

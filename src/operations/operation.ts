@@ -2,8 +2,7 @@ import { extname } from 'node:path'
 import { interrupted } from '../base/errors.ts'
 import { once } from '../base/once.ts'
 import type { Cloud, OpenCloud, OperatorContext } from '../clouds/cloud.ts'
-import type { CloudName } from '../clouds/registry.ts'
-import { clouds } from '../clouds/registry.ts'
+import { type CloudName, clouds } from '../clouds/registry.ts'
 import type { ControlPlane, ControlPlaneProvider } from '../control-plane/control-plane.ts'
 import type { KubeApi } from '../kube/api/api.ts'
 import { type Declared, readDeclared } from '../state/declared.ts'
@@ -43,7 +42,7 @@ export interface Kubeconfig {
   owner?: { uid: number; gid: number }
 }
 
-export type OperationOptions = Omit<Operation, 'cloud' | 'controlPlaneProvider' | 'fork'>
+type OperationOptions = Omit<Operation, 'cloud' | 'controlPlaneProvider' | 'fork'>
 
 const providers = {
   seats: async () => (await import('../control-plane/seats/provider.ts')).seatsProvider,

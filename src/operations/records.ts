@@ -13,8 +13,7 @@ import {
   restoringFormat,
   undoFormat,
 } from '../state/store/marks.ts'
-import type { StateStore } from '../state/store/store.ts'
-import { readRecord, StoreConflictError } from '../state/store/store.ts'
+import { readRecord, type StateStore, StoreConflictError } from '../state/store/store.ts'
 
 /**
  * Call this before a cluster is changed, so that a change does not stop halfway at a record that it cannot read.

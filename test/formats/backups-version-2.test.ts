@@ -1,7 +1,7 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { withPlainSnapshot } from '../../src/operations/backups/snapshot.ts'
+import { withPlainSnapshot } from '../../src/operations/backups/secrets.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { openCluster } from '../../src/operations/operation.ts'
 import { openLostCluster } from '../../src/operations/recovery/lost-cluster.ts'

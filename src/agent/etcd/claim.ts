@@ -9,7 +9,7 @@ import { hasEnded } from '../proven-machines.ts'
 import type { Recalled } from '../remembering-store.ts'
 
 /** A seat's last known record, and whether it came from the store or from this machine's copy. */
-export interface ObservedSeat {
+interface ObservedSeat {
   record: SeatRecord
   revision: number
   fresh: boolean

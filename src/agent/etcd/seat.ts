@@ -21,7 +21,6 @@ export interface EtcdSeat {
   membership: StoreLock
 }
 
-/** Changes this member's part of the seat's record. */
 export const changeMember = (at: EtcdSeat, change: Partial<MemberRecord>): Promise<SeatRecord> =>
   changeSeat(at.context, at.seat, (old) => ({
     ...old,

@@ -6,7 +6,7 @@ import type { EtcdName } from '../../spec/types.ts'
 
 const answerTimeoutMs = 1_000
 
-export interface StallWatch {
+interface StallWatch {
   /**
    * Call this with each observation. `others` is the progress of the furthest member. Returns undefined for a member
    * that serves, is catching up, or has no leader to follow.

@@ -28,7 +28,7 @@ export interface Wanted {
   createsOnly?: boolean
 }
 
-export type ObjectStep = { do: 'nothing' | 'delete' } | { do: 'create' | 'replace'; object: Found }
+type ObjectStep = { do: 'nothing' | 'delete' } | { do: 'create' | 'replace'; object: Found }
 
 export function decideObject(wanted: Wanted, found: Found | undefined): ObjectStep {
   if (!wanted.isOn) return { do: found && mayDelete(wanted, found) ? 'delete' : 'nothing' }

@@ -12,7 +12,7 @@ const toleranceMs = 20_000
 
 const done: Record<Repair, string> = { restart: 'restarted', replace: 'replaced' }
 
-export interface RepairNotes {
+interface RepairNotes {
   /** Reports what will happen to these machines, and clears the notes of all others. */
   show(verdicts: readonly Verdict[]): void
   /** Reports what the cloud was asked to do. A refusal stays in the machine's note until the next attempt. */

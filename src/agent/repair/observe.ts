@@ -57,7 +57,7 @@ export const whyNoApi = (api: () => Promise<KubeApi>): Promise<string | undefine
       () => 'the API does not answer',
     )
 
-export interface QuorumObservation {
+interface QuorumObservation {
   voters: number
   /** Machines whose members answer with a quorum. */
   serving: string[]

@@ -26,7 +26,7 @@ const quietMs = 15_000
 const cutOffMs = 30_000
 
 /** Tests replace these. */
-export interface RepairDependencies {
+interface RepairDependencies {
   monotonicMs(): number
   wallMs(): number
   observeQuorum: typeof observeQuorum

@@ -1,8 +1,7 @@
 import { chmod, chown, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isErrno, messageOf } from '../../base/errors.ts'
-import type { RecordOf } from '../../base/format.ts'
-import { structFormat } from '../../base/format.ts'
+import { type RecordOf, structFormat } from '../../base/format.ts'
 import { mapOf, number, optional, string, struct } from '../../base/shape.ts'
 import { writeDurably } from '../../base/system/files.ts'
 import {

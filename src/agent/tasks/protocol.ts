@@ -24,7 +24,7 @@ export const helloShape = struct({
 })
 
 /** What a task prints: its answer, or why there is none. */
-export type TaskAnswer = { answer: unknown } | TaskFailure
+type TaskAnswer = { answer: unknown } | TaskFailure
 
 type TaskFailure = ReturnType<typeof failure>
 const failure = struct({ error: struct({ code: string, message: string, remedy: optional(string) }) })

@@ -76,7 +76,7 @@ async function stampIn(etcd: EtcdName, folder: string): Promise<Stamp | undefine
   return text === undefined ? undefined : stampFormat.parse(text, file)
 }
 
-export interface PrepareQuestion {
+interface PrepareQuestion {
   etcd: EtcdName
   seat: string
   /** Names the seat's volume, which is mounted here if it is not yet. */
@@ -84,7 +84,6 @@ export interface PrepareQuestion {
   /** The epoch of the claim to the seat. */
   epoch: number
   uuid: string
-  /** The new generation. */
   generation: number
   /** A member's data on this machine, or a snapshot. */
   from: { folder: string } | { snapshot: string }

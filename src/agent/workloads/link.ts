@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { readLines } from '../../base/system/http.ts'
 import { bounded, lineOf, type Orders, type Report, reportEveryMs, workloadsSocket } from './protocol.ts'
 
-export interface LinkOptions {
+interface LinkOptions {
   onOrders(orders: Orders): void
   /** Called when the agent has exited or is silent. It may have lost the lock of the coordinating master. */
   onSilence(): void

@@ -12,7 +12,6 @@ export const reportEveryMs = 4_000
 
 /** The part of the orders that changes. */
 export interface Assignment {
-  /** Whether this is the coordinating master. */
   coordinates?: boolean
   /** The current declaration, while it coordinates and can read it. */
   declared?: ClusterSpec

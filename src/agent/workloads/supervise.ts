@@ -25,7 +25,7 @@ export interface Workloads {
   losses(): NonNullable<Report['losses']>
 }
 
-export interface Supervision {
+interface Supervision {
   control: ProcessControl
   socketPath: string
   pollIntervalMs: number

@@ -5,8 +5,7 @@ import { type DownloadOptions, downloadBytes, downloadText } from '../download.t
 import { unxz } from './deb.ts'
 import { type DebianSource, debianSources, type Suite } from './sources.ts'
 
-/** A package in Debian's archive. */
-export interface DebianPackage {
+interface DebianPackage {
   readonly name: string
   readonly version: string
   readonly url: string
@@ -18,7 +17,7 @@ export interface DebianPackage {
 /** Finds the newest version of a package. */
 export type PackageIndex = (name: string) => DebianPackage | undefined
 
-export interface ArchiveOptions extends DownloadOptions {
+interface ArchiveOptions extends DownloadOptions {
   /** Armored OpenPGP keys. One of them must have signed each distribution. */
   keys: string
 }

@@ -9,7 +9,7 @@ import { type FileTree, readFrom, unpackDeb } from './deb.ts'
 import { archiveKeys, archiveRemedy, debianEnvironment, debianSources, type Suite } from './sources.ts'
 
 /** Binaries from Debian's packages. */
-export interface DebianPrograms {
+interface DebianPrograms {
   readonly name: string
   readonly title: string
   readonly suite: Suite

@@ -115,7 +115,6 @@ export function awsClient(options: AwsClientOptions): AwsClient {
   }
 }
 
-/** The code and message of an error response. */
 export function awsError(text: string): { code: string; message: string } {
   const json = text.startsWith('{') ? parseJson(text) : undefined
   if (isObject(json) && typeof json.__type === 'string')

@@ -48,7 +48,7 @@ export async function sha256OfStream(chunks: AsyncIterable<Uint8Array>): Promise
   return hash.digest('hex')
 }
 
-export interface LocalCommand {
+interface LocalCommand {
   /** The host's name in errors. */
   host: string
   argv: readonly string[]

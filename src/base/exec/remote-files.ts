@@ -13,7 +13,7 @@ const placeScript =
   'set -e; umask 077; mkdir -p "$(dirname "$1")"; trap \'rm -f "$2"\' EXIT; cat >"$2"; chmod "$3" "$2"; sync "$2"; mv -f "$2" "$1"'
 
 /** Runs a command on the machine. `inputFd` is an open file for standard input, instead of `options.input`. */
-export type RunThere = (
+type RunThere = (
   command: readonly [string, ...string[]],
   options?: RunOptions,
   inputFd?: number,

@@ -3,7 +3,7 @@ import { HostCommandError } from './host.ts'
 import { endedItself } from './ssh-command.ts'
 
 /** Where a connection failed, for messages. */
-export interface SshPlace {
+interface SshPlace {
   /** The host's name in Holdfast. */
   name: string
   /** As `ssh` got it, for example `admin@10.0.0.5`. */

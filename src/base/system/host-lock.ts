@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, isErrno } from '../errors.ts'
 import { makeFolder } from './files.ts'
 
-export interface HostLockOptions {
+interface HostLockOptions {
   /** How long to wait for another holder. Default: 30,000. */
   timeoutMs?: number
   /** Called about once a second while waiting, with the holder's process id if the kernel shows it. An error ends the wait. */

@@ -4,7 +4,7 @@ import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { messageOf } from '../errors.ts'
 
-export interface HttpRequest extends Omit<RequestOptions, 'timeout'> {
+interface HttpRequest extends Omit<RequestOptions, 'timeout'> {
   /** Required, because every request needs a time limit. It also ends the response. */
   signal: AbortSignal
   /** For a stream, set `content-length` yourself. */

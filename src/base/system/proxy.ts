@@ -1,5 +1,5 @@
 /** Proxy settings as URLs with a scheme. Variables that are not set are missing. */
-export interface ProxySettings {
+interface ProxySettings {
   HTTP_PROXY?: string
   HTTPS_PROXY?: string
   NO_PROXY?: string

@@ -14,7 +14,7 @@ export interface Alias {
   weight: number
 }
 
-export interface ListedAlias extends Alias {
+interface ListedAlias extends Alias {
   targetZone: string
 }
 

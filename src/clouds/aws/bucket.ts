@@ -4,8 +4,7 @@ import { type AwsAnswer, type AwsClient, awsError, isTemporary } from '../../bas
 import { awsEndpoint } from '../../base/aws/endpoints.ts'
 import type { AwsRequest } from '../../base/aws/sign.ts'
 import { textAt, tryParseXml } from '../../base/aws/xml.ts'
-import { HoldfastError, type Problem } from '../../base/errors.ts'
-import { blocker } from '../../base/problems.ts'
+import { blocker, HoldfastError, type Problem } from '../../base/errors.ts'
 import type { StorePlace } from './stack/roles.ts'
 import { assetKey } from './user-data.ts'
 

@@ -3,8 +3,7 @@ import { parseBucketUrl } from '../../base/aws/bucket.ts'
 import { awsClient } from '../../base/aws/client.ts'
 import { operatorAws } from '../../base/aws/operator.ts'
 import type { Credentials } from '../../base/aws/sign.ts'
-import { HoldfastError, type Problem } from '../../base/errors.ts'
-import { blocker, warning } from '../../base/problems.ts'
+import { blocker, HoldfastError, type Problem, warning } from '../../base/errors.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { regionIn } from '../../spec/aws-zones.ts'
@@ -40,7 +39,7 @@ import { deleteStack, type StackWork, stackStatus } from './stack-api.ts'
 import { foldDeletion, foldSteps } from './steps.ts'
 import { type Owner, ownerOf } from './tags.ts'
 
-export interface AwsCloudOptions {
+interface AwsCloudOptions {
   home: Pick<Home, 'dir'>
   /** Where the state store is. Machines need one in S3, so without it nothing is on AWS yet. */
   storeUrl: string

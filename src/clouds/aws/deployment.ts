@@ -1,5 +1,4 @@
-import { hasCode, type Problem } from '../../base/errors.ts'
-import { blocker } from '../../base/problems.ts'
+import { blocker, hasCode, type Problem } from '../../base/errors.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { PlanStep } from '../../core/steps.ts'
 import { discoveryOf, tokenIssuerOf } from '../../spec/service-accounts.ts'

@@ -1,7 +1,6 @@
 import { createPublicKey } from 'node:crypto'
 import { type AwsAnswer, type AwsClient, awsError } from '../../base/aws/client.ts'
-import { HoldfastError, type Problem } from '../../base/errors.ts'
-import { blocker } from '../../base/problems.ts'
+import { blocker, HoldfastError, type Problem } from '../../base/errors.ts'
 import type { Discovery } from '../../spec/service-accounts.ts'
 import { keyIdOf } from '../../state/pki/token-keys.ts'
 

@@ -4,7 +4,7 @@ import type { Declaration } from '../../spec/types.ts'
 import { type AwsApi, AwsRefusedError } from './api.ts'
 
 /** A role that a service of AWS needs in the account. */
-export interface LinkedRole {
+interface LinkedRole {
   name: string
   service: string
 }

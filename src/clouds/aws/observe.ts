@@ -168,7 +168,6 @@ async function machinesOf(api: AwsApi, owner: Owner): Promise<Machine[]> {
   return all.filter((one) => isOwnedBy(owner, tagsOf(one))).map(machineOf)
 }
 
-/** The volumes of etcd. */
 export async function volumesOf(api: AwsApi, owner: Owner): Promise<Volume[]> {
   const wanted = filters({ ...ofCluster(owner), 'tag-key': tags.etcd })
   const all = await api.all('ec2', 'DescribeVolumes', 'volumeSet/item', wanted)

@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { warning } from '../../base/problems.ts'
+import { type Problem, warning } from '../../base/errors.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { type Resource, resourcesOfType, type Template } from './resources.ts'
 

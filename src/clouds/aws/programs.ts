@@ -29,7 +29,7 @@ export function archiveName(kubernetesVersion: string, arch: Architecture): stri
   return `kubernetes-${kubernetesVersion}-${arch}-${id}`
 }
 
-export type Upload = (progress: Progress) => Promise<void>
+type Upload = (progress: Progress) => Promise<void>
 
 /** The uploads that the bucket still needs for the machines of this declaration. */
 export async function missingUploads(

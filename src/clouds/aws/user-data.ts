@@ -15,7 +15,7 @@ export interface AgentSettings extends Omit<UserData, 'settings'>, Pick<Identity
   prefix: string
 }
 
-export interface UserDataOptions extends Omit<AgentSettings, keyof UserData> {
+interface UserDataOptions extends Omit<AgentSettings, keyof UserData> {
   userData: UserData & Pick<Identity, 'settings'>
   nodeSha256: string
   agentSha256: string

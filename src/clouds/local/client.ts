@@ -13,7 +13,7 @@ import { CloudUnavailableError, call } from './api/wire.ts'
 import { localPaths, makePrivateFolder } from './records/records.ts'
 
 /** Talks to the home's local cloud and starts it if necessary. */
-export interface DaemonClient {
+interface DaemonClient {
   ask<T>(method: 'GET' | 'POST', path: string, body?: unknown, answerTimeoutMs?: number): Promise<T>
   /** The running process; undefined if there is none. Starts nothing. */
   status(): Promise<DaemonStatus | undefined>

@@ -1,9 +1,8 @@
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { HoldfastError, hasCode, type Problem } from '../../base/errors.ts'
+import { error, HoldfastError, hasCode, type Problem } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
-import { error } from '../../base/problems.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { EndpointTarget, Inventory } from '../../core/inventory.ts'
 import type { Declaration } from '../../spec/types.ts'
@@ -30,13 +29,12 @@ import type { HostProbes } from './preflight/preflight.ts'
 import { clusterNames, localPaths, readCluster, readClusterRecord } from './records/records.ts'
 import type { LocalMachine } from './types.ts'
 
-export interface LocalCloudOptions {
+interface LocalCloudOptions {
   home: Home
   /** The machines ask the local cloud for the store, so it must know its location. */
   storeUrl: string
   /** The assets of a Kubernetes version. Called for each group that is set. */
   assets: OnThisHost['assets']
-  /** The agent's bundle. */
   agent: () => Promise<{ sha256: string }>
   probes?: Probes
 }

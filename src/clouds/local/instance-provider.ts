@@ -16,7 +16,7 @@ import {
 import { CloudUnavailableError, call } from './api/wire.ts'
 import { identityFormat } from './records/formats.ts'
 
-export interface LocalInstanceProviderOptions {
+interface LocalInstanceProviderOptions {
   /** Default `/etc/holdfast/identity.json`. */
   identityFile?: string
   /** Default `/opt/holdfast/cloud/cloud.sock`. The socket is the machine's identity. */

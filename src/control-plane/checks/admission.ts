@@ -4,19 +4,18 @@ import { definitionOf } from '../../clouds/registry.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type Blocker, blockerIn, webhookPaths } from '../../kube/api/admission.ts'
 import { exemptionName, hasExemption } from '../../kube/api/exempt-joining.ts'
-import type {
-  ApiService,
-  DaemonSet,
-  Deployment,
-  KubeEvent,
-  Node,
-  Service,
-  WebhookConfiguration,
+import {
+  type ApiService,
+  type DaemonSet,
+  type Deployment,
+  isTrue,
+  type KubeEvent,
+  type Node,
+  type Service,
+  type WebhookConfiguration,
 } from '../../kube/api/objects.ts'
-import { isTrue } from '../../kube/api/objects.ts'
 import { newKubeletRequest, requestsPath } from '../../state/pki/kubelet-request.ts'
-import type { ApiCheck } from './check.ts'
-import { outcome, warned } from './check.ts'
+import { type ApiCheck, outcome, warned } from './check.ts'
 import type { ApiContext } from './context.ts'
 import { leaseRequestMs, systemLeases, webhooksForLeases, withoutLeader } from './controller-leases.ts'
 import { reporting, stoppedMachines } from './stopped.ts'

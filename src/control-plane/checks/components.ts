@@ -1,7 +1,6 @@
 import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
-import type { DaemonSet, Node, Pod } from '../../kube/api/objects.ts'
-import { condition, isTrue } from '../../kube/api/objects.ts'
+import { condition, type DaemonSet, isTrue, type Node, type Pod } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { whyNotStartedYet } from '../../state/store/heartbeats.ts'
 import { type Check, type CheckOutcome, failed, outcome, passed, warned } from './check.ts'

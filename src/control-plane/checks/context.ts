@@ -46,7 +46,6 @@ export interface CheckContext {
   kubeletHealth(node: string): Promise<string>
   /** `/readyz` of one master's own apiserver, ignoring `events`. */
   readyzOf(machine: Machine): Promise<string>
-  /** Pods in kube-system. */
   systemPods(): Promise<Pod[]>
   coredns(): Promise<Deployment | undefined>
   /** The Kubernetes version whose CoreDNS and kube-proxy the agents installed last. */

@@ -1,7 +1,6 @@
 import { installedLabel } from '../../base/constants.ts'
 import type { ClusterRoleBinding } from '../../kube/api/objects.ts'
-import type { ApiCheck } from './check.ts'
-import { failed, passed } from './check.ts'
+import { type ApiCheck, failed, passed } from './check.ts'
 
 const rbac = '/apis/rbac.authorization.k8s.io/v1'
 

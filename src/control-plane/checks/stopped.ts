@@ -1,7 +1,6 @@
 import { type ComponentName, isComponent, stoppedBy } from '../../core/quorum/components.ts'
 import { stoppedOnPurpose } from '../../state/store/heartbeats.ts'
-import type { CheckOutcome } from './check.ts'
-import { failed, warned } from './check.ts'
+import { type CheckOutcome, failed, warned } from './check.ts'
 import type { ApiContext } from './context.ts'
 
 /** Components that kubelet needs to report. On a master it reports to the apiserver on the same machine. */

@@ -2,7 +2,6 @@ import { isCordonedByHoldfast } from '../../kube/drain/cordon.ts'
 import { type Check, passed, warned } from './check.ts'
 import type { CheckContext } from './context.ts'
 
-/** The nodes that Holdfast has cordoned. */
 export const cordonedNodes = async (context: CheckContext): Promise<string[]> =>
   (await context.nodes()).flatMap((node) => (isCordonedByHoldfast(node) ? [node.metadata?.name ?? ''] : []))
 

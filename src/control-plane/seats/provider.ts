@@ -1,5 +1,4 @@
-import type { Cloud, OperatorContext } from '../../clouds/cloud.ts'
-import { hasGroups } from '../../clouds/cloud.ts'
+import { type Cloud, hasGroups, type OperatorContext } from '../../clouds/cloud.ts'
 import { componentNames } from '../../core/quorum/components.ts'
 import { readMachineEvents } from '../../state/store/events.ts'
 import type { ControlPlaneProvider } from '../control-plane.ts'

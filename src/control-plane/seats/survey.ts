@@ -1,6 +1,6 @@
 import { componentVersions } from '../../assets/versions.ts'
 import { messageOf } from '../../base/errors.ts'
-import type { Progress } from '../../base/events.ts'
+import { type Progress, warn } from '../../base/events.ts'
 import { isTooNew } from '../../base/format.ts'
 import { until } from '../../base/until.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
@@ -22,8 +22,7 @@ import {
   type MasterVersion,
   type SurveyQuestion,
 } from '../control-plane.ts'
-import type { SeatCluster } from './checks.ts'
-import { openCheckContext } from './checks.ts'
+import { openCheckContext, type SeatCluster } from './checks.ts'
 import { isAgentTooOld, runTask } from './machine-task.ts'
 import { nextGeneration, resumeAgents, type Seats, type VolumeCopy } from './rebuild.ts'
 
@@ -63,7 +62,7 @@ export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Pr
     isPlaceholder: false,
     // It loads parts of the agent, which other commands do not need.
     checkRoom: async (sizeBytes, etcd) =>
-      (await import('./room.ts')).checkRoom(at, observed, etcd, sizeBytes),
+      (await import('./rebuild.ts')).checkRoom(at, observed, etcd, sizeBytes),
     canPreviewRoom: true,
     rebuild: (etcds, means) => nextGeneration(at, observed, etcds, means),
     resume: () => resumeAgents(observed),
@@ -75,7 +74,7 @@ function warnOfOlder({ report }: SeatCluster, { masters, etcds }: ObservedSeats)
   const older = new Set(sources.flatMap((source) => olderThan(source, versionsOf(masters))))
   if (older.size === 0) return
   const message = `${[...older].join(', ')} cannot join data that an upgraded master recovers. Replace them with \`holdfast delete instance\` while \`recover\` waits for them, or afterwards.`
-  report({ type: 'warning', message })
+  warn(report, message)
 }
 
 const versionsOf = (masters: readonly Machine[]): MasterVersion[] =>

@@ -1,4 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
+import { error, type Problem } from '../../base/errors.ts'
 import { type TokenIssuer, tokenIssuerOf } from '../../spec/service-accounts.ts'
 import { type ClusterSpec, type Declaration, ETCD_NAMES } from '../../spec/types.ts'
 import type { Inventory } from '../inventory.ts'
@@ -97,7 +97,7 @@ export function issuerProblems(cluster: ClusterSpec, { machines }: Pick<Inventor
     .map(({ userData }) => userData?.settings?.tokenIssuer)
   const roll = 'set spec.aws.tokenIssuer to `cluster`, and run `holdfast rolling-update cluster --yes`'
   const problem = (message: string, remedy: string): Problem[] => [
-    { severity: 'error', path: 'cluster.spec.aws.discoveryStore', message, remedy },
+    error('cluster.spec.aws.discoveryStore', message, remedy),
   ]
   const dropped = running.find((issuer) => !accepts(wanted, issuer))
   if (dropped)

@@ -12,7 +12,6 @@ import { compareVersions, oldestMaster } from './versions.ts'
 
 /** What a plan needs to know besides the declaration and the inventory. */
 export interface ApplyFacts {
-  /** SHA-256 of the agent's bundle, hexadecimal. */
   agentSha256: string
   seats: readonly SeatRecord[]
 }

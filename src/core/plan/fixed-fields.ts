@@ -1,4 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
+import { error, type Problem } from '../../base/errors.ts'
 import { isNetworkPreset } from '../../spec/networking.ts'
 import { type ClusterSpec, topologyOf } from '../../spec/types.ts'
 
@@ -44,12 +44,13 @@ const fixed: [path: string, of: (cluster: ClusterSpec) => string, why: string][]
 export const fixedFieldProblems = (before: ClusterSpec, after: ClusterSpec): Problem[] =>
   fixed
     .filter(([, of]) => of(before) !== of(after))
-    .map(([path, of, why]) => ({
-      severity: 'error',
-      path,
-      message: `${path} is ${of(before)} and cannot become ${of(after)}: ${why}`,
-      remedy: of(before) === 'not set' ? 'Leave it out.' : `Write ${of(before)}.`,
-    }))
+    .map(([path, of, why]) =>
+      error(
+        path,
+        `${path} is ${of(before)} and cannot become ${of(after)}: ${why}`,
+        of(before) === 'not set' ? 'Leave it out.' : `Write ${of(before)}.`,
+      ),
+    )
 
 /** A preset would be installed beside the present pod network, or removed from under running pods. Pure. */
 export const secondNetworkProblems = (before: ClusterSpec, after: ClusterSpec): Problem[] =>

@@ -35,7 +35,6 @@ export interface Health {
   etcd: Record<EtcdName, EtcdHealth>
   /** Why the Kubernetes API does not answer. */
   apiError?: string
-  /** The checks that fail. */
   failing: readonly { name: string; title: string; reason: string }[]
 }
 

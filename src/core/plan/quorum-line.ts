@@ -1,4 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
+import { error, type Problem } from '../../base/errors.ts'
 import type { Inventory, ObservedGroup, Volume } from '../inventory.ts'
 import { majority } from '../quorum/majority.ts'
 import type { PlanStep } from '../steps.ts'
@@ -78,11 +78,10 @@ export const quorumProblems = (steps: readonly PlanStep[], lines: readonly Quoru
     const isRisky = step.action === 'replace-machine' || step.action === 'remove-member'
     if (!isRisky || !line || line.quorum || line.voters < 2) return []
     return [
-      {
-        severity: 'error',
-        path: 'groups',
-        message: `${step.where}: ${line.running} of ${line.voters} masters would run, and etcd needs ${line.needed}`,
-        remedy: 'Start the stopped masters first: set the size of their groups to 1.',
-      },
+      error(
+        'groups',
+        `${step.where}: ${line.running} of ${line.voters} masters would run, and etcd needs ${line.needed}`,
+        'Start the stopped masters first: set the size of their groups to 1.',
+      ),
     ]
   })

@@ -1,4 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { andList } from '../../spec/nearest.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import type { Volume } from '../inventory.ts'
@@ -31,35 +31,35 @@ export function volumeProblems(seats: readonly SeatRecord[], volumes: readonly V
   const names = andList(missing.map(({ id }) => id))
   if (missing.length > 0 && missing.length === recorded.length) {
     return [
-      {
-        severity: 'error',
-        path: 'host.volumes',
-        message: `all volumes with the data of etcd are missing: ${names}`,
-        remedy:
-          'Restore them, or run the command again if they are only missing temporarily. ' +
+      error(
+        'host.volumes',
+        `all volumes with the data of etcd are missing: ${names}`,
+        'Restore them, or run the command again if they are only missing temporarily. ' +
           'If they are lost, the cluster is lost too.',
-      },
+      ),
     ]
   }
   const problems: Problem[] = []
   if (missing.length > 0) {
-    problems.push({
-      severity: 'warning',
-      path: 'host.volumes',
-      message: `${names} ${missing.length === 1 ? 'is' : 'are'} missing; no new volume is created`,
-      remedy: 'If a volume is lost, its master creates a new one once the others have a quorum.',
-    })
+    problems.push(
+      warning(
+        'host.volumes',
+        `${names} ${missing.length === 1 ? 'is' : 'are'} missing; no new volume is created`,
+        'If a volume is lost, its master creates a new one once the others have a quorum.',
+      ),
+    )
   }
   for (const { id, seat, etcd } of recorded) {
     if (missing.some((one) => one.id === id)) continue
     for (const spare of volumes) {
       if (spare.seat !== seat || spare.etcd !== etcd || spare.id === id) continue
-      problems.push({
-        severity: 'warning',
-        path: 'host.volumes',
-        message: `${spare.id} is not used: etcd ${etcd} of seat ${seat} is on ${id}`,
-        remedy: 'It may hold older data, and stays until the cluster is deleted.',
-      })
+      problems.push(
+        warning(
+          'host.volumes',
+          `${spare.id} is not used: etcd ${etcd} of seat ${seat} is on ${id}`,
+          'It may hold older data, and stays until the cluster is deleted.',
+        ),
+      )
     }
   }
   return problems

@@ -1,4 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
+import { type Problem, warning } from '../../base/errors.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import type { Inventory, Machine } from '../inventory.ts'
 import type { NodeStep, PlanStep } from '../steps.ts'
@@ -196,13 +196,13 @@ export function healthProblems(steps: readonly PlanStep[], health: Health | unde
   const needed = firstMaster && whyNeeded(health, firstMaster.machine)
   return [
     ...kept.map(
-      ({ id, problem }): Problem => ({
-        severity: 'warning',
-        path: id,
-        message: `this plan keeps ${id}, which does not work: ${problem}`,
-        remedy: `If that lasts, replace it with \`holdfast delete instance ${id}\`.`,
-      }),
+      ({ id, problem }): Problem =>
+        warning(
+          id,
+          `this plan keeps ${id}, which does not work: ${problem}`,
+          `If that lasts, replace it with \`holdfast delete instance ${id}\`.`,
+        ),
     ),
-    ...(needed ? [{ severity: 'warning', path: firstMaster.machine, message: needed } as const] : []),
+    ...(needed ? [warning(firstMaster.machine, needed)] : []),
   ]
 }

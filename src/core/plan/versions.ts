@@ -1,4 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { compareVersions, minorOf, versionNumbers } from '../../spec/kubernetes-version.ts'
 import type { Inventory, Machine } from '../inventory.ts'
 
@@ -32,9 +32,7 @@ export function upgradeProblems(
       wanted,
       running.map((one) => (isLaterPatch(one) ? wanted : one)),
     ),
-    ...(later
-      ? [{ severity: 'warning', path, message, remedy: `If you did not mean that, write ${later}.` } as const]
-      : []),
+    ...(later ? [warning(path, message, `If you did not mean that, write ${later}.`)] : []),
   ]
 }
 
@@ -45,12 +43,12 @@ export function versionProblems(wanted: string, running: readonly string[]): Pro
   if (oldest === undefined || newest === undefined) return []
   if (compareVersions(wanted, newest) < 0) {
     const message = `Kubernetes cannot go back from ${newest} to ${wanted}`
-    return [{ severity: 'error', path, message, remedy: `Use ${newest} or a newer version.` }]
+    return [error(path, message, `Use ${newest} or a newer version.`)]
   }
   const [major, minor] = versionNumbers(oldest)
   if (versionNumbers(wanted)[1] <= minor + 1) return []
   const message = `Kubernetes cannot go from ${oldest} to ${wanted} at once`
-  return [{ severity: 'error', path, message, remedy: `Upgrade to ${major}.${minor + 1} first.` }]
+  return [error(path, message, `Upgrade to ${major}.${minor + 1} first.`)]
 }
 
 /** etcd 3.6 needs members that ran at least 3.5.26 before (https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/). */

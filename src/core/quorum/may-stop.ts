@@ -16,7 +16,7 @@ export interface Stop {
   component: ComponentName
 }
 
-export type MayStop = { may: true } | { may: false; reason: string }
+type MayStop = { may: true } | { may: false; reason: string }
 
 /**
  * Whether the API and both etcd clusters survive if all of this stops at once. Components that are already down may

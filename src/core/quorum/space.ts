@@ -1,7 +1,7 @@
 import { mayLose } from './majority.ts'
 
 /** A member of etcd that answers. */
-export interface MemberSpace {
+interface MemberSpace {
   sizeBytes: number
   inUseBytes: number
   leads: boolean

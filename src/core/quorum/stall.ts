@@ -16,7 +16,7 @@ export interface Stall {
   still?: { sinceMs: number; applied: number | undefined; othersThen: number }
 }
 
-export interface StallObservation {
+interface StallObservation {
   healthy: boolean
   quorum: boolean
   /** Progress of the furthest member. */

@@ -1,3 +1,4 @@
+import { warn } from '../../base/events.ts'
 import { localHost } from '../../base/exec/local.ts'
 import { powerOff } from '../../clouds/cloud.ts'
 import { applyCluster } from '../../operations/cluster/apply.ts'
@@ -6,8 +7,7 @@ import { validateCluster } from '../../operations/cluster/validate.ts'
 import { shellCommand } from '../../operations/machines/machines.ts'
 import { openCluster } from '../../operations/operation.ts'
 import { loadTestImage, tryClaim, tryService, waitForApi } from './application.ts'
-import type { StepInput } from './subject.ts'
-import { type Subject, testFailed, waitFor } from './subject.ts'
+import { type StepInput, type Subject, testFailed, waitFor } from './subject.ts'
 
 export interface TestStep {
   name: string
@@ -50,7 +50,7 @@ export const testSteps: readonly TestStep[] = [
 async function create({ operation, declaration }: StepInput): Promise<void> {
   await createCluster(operation, declaration)
   const { problems } = await applyCluster(operation, declaration.cluster.metadata.name)
-  for (const { message } of problems) operation.report({ type: 'warning', message })
+  for (const { message } of problems) warn(operation.report, message)
 }
 
 async function validate({ operation, cluster, waitMs }: Subject): Promise<void> {

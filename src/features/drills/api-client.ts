@@ -55,7 +55,7 @@ export interface HttpAnswer {
   cut?: string
 }
 
-export interface HttpCall {
+interface HttpCall {
   method: 'GET' | 'POST' | 'PUT' | 'DELETE'
   path: string
   body?: unknown

@@ -25,7 +25,7 @@ export interface Drill {
 /** Whether it pulls a machine's plug. */
 export const isKill = ({ fault }: Drill): boolean => typeof fault === 'string'
 
-export interface FaultScope {
+interface FaultScope {
   /** The addresses of the machines that get the fault, and of the cluster's others. */
   hit: readonly string[]
   others: readonly string[]

@@ -12,7 +12,6 @@ import type { measureCapacity, Pace } from './pace.ts'
 import type { ProbeReport } from './probe.ts'
 import type { Bounds, Judgement, Verdict } from './verdict.ts'
 
-/** Which drill to run. */
 export interface DrillRequest {
   drill: Drill | 'random'
   /** A machine, a zone, `leader` or `follower`. Default: the drill's own target. */
@@ -104,7 +103,7 @@ export const timingOf = (context: Pick<DrillContext, 'timing'>): DrillTiming => 
   ...context.timing,
 })
 
-export type DrillPhase = 'warming up' | 'fault active' | 'healing' | 'whole again' | 'reading back' | 'done'
+type DrillPhase = 'warming up' | 'fault active' | 'healing' | 'whole again' | 'reading back' | 'done'
 
 export interface DrillMoment {
   phase: DrillPhase

@@ -29,7 +29,7 @@ export interface EtcdStatus {
 }
 
 /** Asks the given machines about both etcd clusters. A cluster without any answer is left out. */
-export type EtcdProbe = (machines: readonly Machine[]) => Promise<Partial<Record<EtcdName, EtcdStatus>>>
+type EtcdProbe = (machines: readonly Machine[]) => Promise<Partial<Record<EtcdName, EtcdStatus>>>
 
 /** Asks each machine at its own address, so that a dead member hides no other. */
 export function etcdProbe(identity: EtcdIdentity & Pick<EtcdConnection, 'proxy'>): EtcdProbe {

@@ -4,7 +4,7 @@ import { untilClear } from '../../base/until.ts'
 import { type ApiClient, apiClient, apiTarget, type HttpAnswer, type KubeconfigSource } from './api-client.ts'
 import { nowMs } from './clock.ts'
 
-export interface LoadOptions {
+interface LoadOptions {
   kubeconfig: KubeconfigSource
   context?: string
   /** Default 20. */

@@ -5,7 +5,7 @@ import type { LoadGenerator } from './load-generator.ts'
 import type { Observation } from './observation.ts'
 import { type StrengthCondition, type StrengthExpectation, strengthConditions } from './strength.ts'
 
-export interface StrengthObservation {
+interface StrengthObservation {
   observation: Observation
   conditions: StrengthCondition[]
   missing: string[]

@@ -1,8 +1,7 @@
 import { z } from 'zod'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { retry, untilClear } from '../../base/until.ts'
-import type { ApiTarget } from './api-client.ts'
-import { type ApiClient, apiClient } from './api-client.ts'
+import { type ApiClient, type ApiTarget, apiClient } from './api-client.ts'
 import { drillNamespacePrefix } from './load-generator.ts'
 
 /** How to reach one master's own apiserver. On existing hosts, a master's address leads to a load balancer instead. */
@@ -12,7 +11,7 @@ export interface OwnApiserver {
   proxy?: string
 }
 
-export interface ReadBackMaster extends OwnApiserver {
+interface ReadBackMaster extends OwnApiserver {
   name: string
 }
 

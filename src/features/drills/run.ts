@@ -1,5 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
-import { asStep, type Report } from '../../base/events.ts'
+import { asStep, type Report, warn } from '../../base/events.ts'
 import { type ApiTarget, apiClient, apiTarget } from './api-client.ts'
 import { judgeApplication, startClients } from './application.ts'
 import { isKill } from './catalog.ts'
@@ -95,7 +95,7 @@ export async function runDrill(given: DrillContext, request: DrillRequest, repor
     return outcomeOf(context.cluster, request, measured)
   } finally {
     for (const cleanUp of cleanUps.reverse())
-      await cleanUp().catch((error: unknown) => report({ type: 'warning', message: messageOf(error) }))
+      await cleanUp().catch((error: unknown) => warn(report, messageOf(error)))
   }
 }
 

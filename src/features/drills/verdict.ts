@@ -19,7 +19,7 @@ export interface FailedRequest {
   reason: string
 }
 
-export interface LostWrite {
+interface LostWrite {
   name: string
   /** The masters where it is missing. */
   missingFrom: string[]

@@ -1,5 +1,4 @@
-import { messageOf, type Problem } from '../../base/errors.ts'
-import { error } from '../../base/problems.ts'
+import { error, messageOf, type Problem } from '../../base/errors.ts'
 import { isKubeReason, type KubeApi, KubeApiError } from '../../kube/api/api.ts'
 import { applyObject, inNamespace, pathOf, resourceOf } from './apply-object.ts'
 import { marks } from './engine-api.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { error } from '../../base/problems.ts'
+import { error, type Problem } from '../../base/errors.ts'
 import { valueAt } from '../../spec/value-at.ts'
 import { type Fields, isService, type Manifest, namespaceOf, objectId } from './manifest.ts'
 import type { Exposed } from './records.ts'
@@ -14,7 +13,7 @@ const onAws = {
   internal: 'service.beta.kubernetes.io/aws-load-balancer-internal',
 }
 
-export interface Exposure {
+interface Exposure {
   door: DoorKind
   /** The zone of Route 53 is private. */
   isPrivate?: boolean

@@ -19,7 +19,6 @@ import type { App, Fleet } from './records.ts'
 export interface Programs {
   engineImage: string
   nodeImage: string
-  /** The loop's bundle. */
   loop: string
   /** The labels of the nodes that have the images. Undefined if all have them. */
   nodeSelector?: Record<string, string>

@@ -1,6 +1,5 @@
 import { isIPv4 } from 'node:net'
-import type { Problem } from '../../base/errors.ts'
-import { error, warning } from '../../base/problems.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { dnsNameError } from '../../spec/names.ts'
 import { doorKindOf } from './addresses.ts'
 import type { DeclaredFleet } from './records.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { error, warning } from '../../base/problems.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { dataLoss, describeLoss, isSameObject, type Loss } from '../../core/plan/data-loss.ts'
 import type { NamedObject, OwnedClaim, Unknown } from '../../core/stored-data.ts'
 import { andList } from '../../spec/nearest.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { error, warning } from '../../base/problems.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { labelError } from '../../spec/names.ts'
 import { andList } from '../../spec/nearest.ts'
 import { appOnHub } from './hub-objects.ts'

@@ -1,7 +1,6 @@
 import { parseAllDocuments } from 'yaml'
-import { messageOf, type Problem } from '../../base/errors.ts'
+import { error, messageOf, type Problem, warning } from '../../base/errors.ts'
 import { kubernetesYaml } from '../../base/kubernetes-yaml.ts'
-import { error, warning } from '../../base/problems.ts'
 import { isObject } from '../../base/shape.ts'
 import { describeLoss } from '../../core/plan/data-loss.ts'
 import type { Source } from '../../spec/input.ts'

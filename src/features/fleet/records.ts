@@ -1,6 +1,5 @@
 import { HoldfastError } from '../../base/errors.ts'
-import type { RecordOf } from '../../base/format.ts'
-import { structFormat } from '../../base/format.ts'
+import { type RecordOf, structFormat } from '../../base/format.ts'
 import { boolean, listOf, number, object, optional, string, struct } from '../../base/shape.ts'
 import { isKey, keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'

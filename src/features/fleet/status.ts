@@ -1,5 +1,4 @@
-import type { CheckResult } from '../../control-plane/checks/check.ts'
-import { outcome } from '../../control-plane/checks/check.ts'
+import { type CheckResult, outcome } from '../../control-plane/checks/check.ts'
 import { describeLoss } from '../../core/plan/data-loss.ts'
 import { andList } from '../../spec/nearest.ts'
 import { addressOf } from './addresses.ts'

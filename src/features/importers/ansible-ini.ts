@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { error } from '../../base/problems.ts'
+import { error, type Problem } from '../../base/errors.ts'
 import { inputLimits, type Source } from '../../spec/input.ts'
 import { type Position, readYaml, type YamlDocument } from '../../spec/yaml-source.ts'
 

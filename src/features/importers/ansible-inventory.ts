@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { error } from '../../base/problems.ts'
+import { error, type Problem } from '../../base/errors.ts'
 import { isObject } from '../../base/shape.ts'
 import { valueAt } from '../../spec/value-at.ts'
 import type { Path, YamlDocument } from '../../spec/yaml-source.ts'

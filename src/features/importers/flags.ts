@@ -1,7 +1,6 @@
 import { isObject } from '../../base/shape.ts'
 import type { Arg } from '../../spec/settings/types.ts'
-import { called } from './context.ts'
-import { type Field, type Given, listOf, mappingOf } from './fields.ts'
+import { called, type Field, type Given, listOf, mappingOf } from './fields.ts'
 
 /** Reads flags in the ways that other tools write them. */
 

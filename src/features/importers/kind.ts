@@ -13,8 +13,7 @@ import {
   smallestPodPrefix,
   versionIn,
 } from './common.ts'
-import { contextOf } from './context.ts'
-import { type Field, readFields, type TranslateOptions, translated } from './fields.ts'
+import { contextOf, type Field, readFields, type TranslateOptions, translated } from './fields.ts'
 import { gatesIn, joinedFlag } from './flags.ts'
 import { kubeadmDefaults, kubeadmGroupSettings, kubeadmSettings, withSettings } from './kubeadm-settings.ts'
 import { type Rules, unusedProblems } from './rules.ts'

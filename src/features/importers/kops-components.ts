@@ -1,8 +1,7 @@
 import type { Arg } from '../../spec/settings/types.ts'
 import { each, entryOf, words } from './common.ts'
 import { type Component, controlPlaneOf, etcdFlagsOf, type Files } from './components.ts'
-import { type Context, called } from './context.ts'
-import type { Field, Given } from './fields.ts'
+import { type Context, called, type Field, type Given } from './fields.ts'
 import { argsOf, type Flag, gatesIn, joinedFlag, pairsIn } from './flags.ts'
 import { kubeProxyOf } from './node-components.ts'
 

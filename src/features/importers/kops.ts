@@ -5,8 +5,16 @@ import type { Translation } from '../../spec/parse.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import type { YamlDocument } from '../../spec/yaml-source.ts'
 import { clusterDocument, rangeIn, versionIn, words } from './common.ts'
-import { type Context, contextOf, type Ranges } from './context.ts'
-import { type Field, mappingOf, readFields, type TranslateOptions, translated } from './fields.ts'
+import {
+  type Context,
+  contextOf,
+  type Field,
+  mappingOf,
+  type Ranges,
+  readFields,
+  type TranslateOptions,
+  translated,
+} from './fields.ts'
 import { accessOf, dnsOf, subnetsIn } from './kops-access.ts'
 import { kopsComponents, kopsEtcdFlags, quotaOf } from './kops-components.ts'
 import { roleNameOf, translateGroup } from './kops-groups.ts'

@@ -12,8 +12,7 @@ import {
   versionIn,
   words,
 } from './common.ts'
-import { contextOf } from './context.ts'
-import { type Field, readFields, type TranslateOptions, translated } from './fields.ts'
+import { contextOf, type Field, readFields, type TranslateOptions, translated } from './fields.ts'
 import { kubeadmDefaults, kubeadmGroupSettings, kubeadmSettings, withSettings } from './kubeadm-settings.ts'
 import { type Rules, unusedProblems } from './rules.ts'
 

@@ -5,8 +5,14 @@ import type { YamlDocument } from '../../spec/yaml-source.ts'
 import { type InventoryHost, isTemplate, type Variable } from './ansible-inventory.ts'
 import { entryOf, rangeIn, smallestPodPrefix, versionIn, words } from './common.ts'
 import { controlPlaneOf, noFiles } from './components.ts'
-import { type Context, contextOf } from './context.ts'
-import { type Field, mappingOf, readFields, type TranslateOptions } from './fields.ts'
+import {
+  type Context,
+  contextOf,
+  type Field,
+  mappingOf,
+  readFields,
+  type TranslateOptions,
+} from './fields.ts'
 import { type Flag, flagsInLine, joinedFlag, pairsIn } from './flags.ts'
 import { configurationIn, kubeletFlagsOf, kubeletOf } from './node-components.ts'
 import { typeProblem } from './rules.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { error, warning } from '../../base/problems.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { isObject } from '../../base/shape.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { Translation } from '../../spec/parse.ts'

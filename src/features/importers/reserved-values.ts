@@ -2,8 +2,7 @@ import { ports } from '../../base/constants.ts'
 import { isObject } from '../../base/shape.ts'
 import { type Reserved, whyReserved } from '../../spec/settings/reserved.ts'
 import { each, entryOf, words } from './common.ts'
-import type { Context } from './context.ts'
-import type { Given } from './fields.ts'
+import type { Context, Given } from './fields.ts'
 
 /** Decides about flags and fields that Holdfast reserves. */
 

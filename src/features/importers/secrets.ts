@@ -1,7 +1,6 @@
 import { unescape as decode } from 'node:querystring'
 import type { Content, HttpProxy, Login, Registry } from '../../spec/settings/types.ts'
-import type { Context } from './context.ts'
-import { type Field, type Given, listOf, mappingOf, orNone } from './fields.ts'
+import { type Context, type Field, type Given, listOf, mappingOf, orNone } from './fields.ts'
 
 /** Other tools have secrets in their files. A declaration has references in their place, and no message shows them. */
 

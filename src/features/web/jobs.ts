@@ -10,7 +10,7 @@ export interface Task {
 }
 
 /** One job at a time for each cluster or fleet. */
-export interface Jobs {
+interface Jobs {
   /** The one that runs, or the last one. */
   of(name: string): Job | undefined
   /** Starts it and returns. @throws HoldfastError `operation-busy` */

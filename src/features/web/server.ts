@@ -9,11 +9,10 @@ import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.t
 import { readText } from '../../base/system/http.ts'
 import { actionSchema } from './actions.ts'
 import type { Clusters } from './clusters.ts'
-import { fleetActionSchema } from './fleet-actions.ts'
-import type { Fleets } from './fleets.ts'
+import { type Fleets, fleetActionSchema } from './fleets.ts'
 import type { Answer } from './status/status.ts'
 
-export interface PageServer {
+interface PageServer {
   /** Includes the token in the fragment, which browsers do not send to servers. */
   url: string
   close(): void

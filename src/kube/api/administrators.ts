@@ -1,10 +1,8 @@
 import { randomBytes } from 'node:crypto'
-import type { RecordOf } from '../../base/format.ts'
-import { structFormat } from '../../base/format.ts'
+import { type RecordOf, structFormat } from '../../base/format.ts'
 import { listOf, string } from '../../base/shape.ts'
 import { keys } from '../../state/store/keys.ts'
-import type { StateStore } from '../../state/store/store.ts'
-import { readRecord } from '../../state/store/store.ts'
+import { readRecord, type StateStore } from '../../state/store/store.ts'
 import { isKubeReason, type KubeApi } from './api.ts'
 import type { ClusterRoleBinding } from './objects.ts'
 

@@ -16,7 +16,7 @@ export interface KubeConnection extends KubeCredentials {
   proxy?: string
 }
 
-export interface Exchange {
+interface Exchange {
   method: string
   path: string
   body?: string
@@ -28,7 +28,7 @@ export interface Exchange {
   signal?: AbortSignal
 }
 
-export interface Transport {
+interface Transport {
   /** @throws KubeApiError */
   text(exchange: Exchange): Promise<string>
   /**

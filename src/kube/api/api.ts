@@ -34,7 +34,7 @@ export interface WatchEvent<T> {
   object: T
 }
 
-export interface PatchOptions {
+interface PatchOptions {
   /** `apply` is server-side apply. It takes over conflicting fields if `force` is set (default true). */
   type?: 'merge' | 'strategic' | 'json' | 'apply'
   fieldManager?: string
@@ -48,7 +48,7 @@ export interface WatchOptions {
   signal?: AbortSignal
 }
 
-export interface EachOptions {
+interface EachOptions {
   /** Stops after this many objects. */
   most?: number
   signal?: AbortSignal

@@ -2,7 +2,7 @@
  * Takes the items out of a list such as `{"metadata":{…},"items":[{…},{…}]}` while its text arrives. Only one item is in
  * memory at a time, however long the list is.
  */
-export interface ListReader {
+interface ListReader {
   push(text: string): void
   /** The list without its items. @throws SyntaxError if it is incomplete */
   end(): unknown

@@ -6,7 +6,6 @@ import { backend, backends, fallbackBackend, type Slot, slots } from './render.t
 
 const answerTimeoutMs = 2_000
 
-/** HAProxy's view of one slot. */
 export interface SlotState {
   slot: Slot
   address: string

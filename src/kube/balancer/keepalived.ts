@@ -1,4 +1,4 @@
-export interface KeepalivedConfig {
+interface KeepalivedConfig {
   /** The address that the masters share. */
   address: string
   /** The network device that gets it. */

@@ -1,4 +1,4 @@
-export interface NginxConfig {
+interface NginxConfig {
   listen: { address: string; port: number }
   /** Addresses of the masters. */
   masters: readonly string[]

@@ -17,7 +17,6 @@ export type SlotTable = Partial<Record<Slot, BalancerTarget>>
 export interface BalancerConfig {
   /** Where clients connect. */
   endpoint: { address: string; port: number }
-  /** The port of the apiservers themselves. */
   apiserverPort: number
   slots: SlotTable
   /** Default: `balancerTimes.checkIntervalMs`. */

@@ -1,6 +1,5 @@
 import type { KubeApi } from '../api/api.ts'
-import type { Node, Pod, PodSpec } from '../api/objects.ts'
-import { isReady } from '../api/objects.ts'
+import { isReady, type Node, type Pod, type PodSpec } from '../api/objects.ts'
 
 /** The requests that a drain makes. */
 export type DrainApi = Pick<KubeApi, 'tryGet' | 'list' | 'patch' | 'create'>

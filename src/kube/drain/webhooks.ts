@@ -27,7 +27,7 @@ export interface ServedWebhook {
  * Why a pod has to stay for now. `courtesy`: evicting it only interrupts the webhook. `needed`: the webhook might never
  * return, but another pod can take over. `hopeless`: no other pod can take over at present.
  */
-export interface Hold {
+interface Hold {
   kind: 'courtesy' | 'needed' | 'hopeless'
   reason: string
 }

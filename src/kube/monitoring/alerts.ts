@@ -1,7 +1,7 @@
 import { repairDuty, repairPart } from '../../state/store/heartbeats.ts'
 import { repairReasons } from './names.ts'
 
-export interface AlertedCluster {
+interface AlertedCluster {
   name: string
   backupIntervalMs: number
   /** Where docs/runbook.md can be read. */

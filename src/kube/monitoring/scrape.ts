@@ -10,7 +10,7 @@ export const fileNames = {
   key: 'client.key',
 } as const
 
-export interface ScrapedCluster {
+interface ScrapedCluster {
   name: string
   /** The URL of the API. */
   server: string

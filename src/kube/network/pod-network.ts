@@ -14,14 +14,14 @@ export interface PodRoutes {
   peers: PeerRoute[]
 }
 
-export interface VxlanDevice {
+interface VxlanDevice {
   name: string
   mac: string
   local: string
   address: string
 }
 
-export interface PeerRoute {
+interface PeerRoute {
   podCidr: string
   address: string
   /** First address of the range, which is the next hop inside the tunnel. */

@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import { HoldfastError } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import { credentialsFolder, writePrivate } from '../../state/pki/credentials.ts'
 import { type KubeconfigInput, kubeconfigEntryName, renderKubeconfig } from '../../state/pki/kubeconfig.ts'
 import {
@@ -37,10 +38,10 @@ function warnOfProxy(
 ): void {
   if (!goesToProxy(env, server)) return
   const { NO_PROXY } = pastProxy(env, server)
-  report({
-    type: 'warning',
-    message: `HTTPS_PROXY is set, so kubectl would use that proxy for ${context}. Set NO_PROXY=${NO_PROXY}, or use \`holdfast kubectl\`.`,
-  })
+  warn(
+    report,
+    `HTTPS_PROXY is set, so kubectl would use that proxy for ${context}. Set NO_PROXY=${NO_PROXY}, or use \`holdfast kubectl\`.`,
+  )
 }
 
 /**

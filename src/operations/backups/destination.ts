@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { operatorAws } from '../../base/aws/operator.ts'
-import type { Problem } from '../../base/errors.ts'
-import { blocker } from '../../base/problems.ts'
+import { blocker, type Problem } from '../../base/errors.ts'
 import type { PlanStep } from '../../core/steps.ts'
 import { bucketOfRole, type DestinationSpec, destinationOf } from '../../spec/backups.ts'
 import type { ClusterSpec } from '../../spec/types.ts'

@@ -1,11 +1,11 @@
 import { messageOf } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import type { NewerBackup } from '../../state/backups/backup.ts'
 import { backupFolder } from '../../state/backups/folder.ts'
 import { withCopies } from '../../state/backups/operator.ts'
 import type { BackupStore } from '../../state/backups/store.ts'
 import { tryReadDeclared } from '../../state/declared.ts'
-import type { Cluster, Operation } from '../operation.ts'
-import { clusterOf } from '../operation.ts'
+import { type Cluster, clusterOf, type Operation } from '../operation.ts'
 
 /** A cluster's backups, with their copies at its destination. */
 export const backupsOf = async (operation: Operation, { name, provider }: Cluster): Promise<BackupStore> =>
@@ -34,6 +34,6 @@ export async function pruneBackups(operation: Operation, cluster: Cluster): Prom
   try {
     await (await backupsOf(operation, cluster)).prune(cluster.name)
   } catch (error) {
-    operation.report({ type: 'warning', message: `Old backups were not removed. ${messageOf(error)}` })
+    warn(operation.report, `Old backups were not removed. ${messageOf(error)}`)
   }
 }

@@ -1,4 +1,4 @@
-import { asStep, type Progress } from '../../base/events.ts'
+import { asStep, type Progress, warn } from '../../base/events.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import { type CertificateFile, certificatesOn } from '../../control-plane/certificate-files.ts'
 import { follow } from '../../control-plane/seats/follow.ts'
@@ -26,7 +26,6 @@ import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { clusterMachines } from './certificates.ts'
 import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
 
-/** The title of each stage. */
 export const stageTitles: Record<RotationStage, string> = {
   trust: 'Create new authorities and trust them, too',
   sign: 'Reissue all certificates with the new authorities',
@@ -96,7 +95,7 @@ async function warnOfOldAgents(
     await meetAgent(cloud, machine, 'token-keys').catch((error: unknown) => {
       if (!isAgentTooOld(error)) throw error
       const message = `${machine.id} has an older agent, so it accepts servers of the old authority until it is replaced.`
-      report({ type: 'warning', message })
+      warn(report, message)
     })
 }
 

@@ -1,7 +1,6 @@
 import { parseAllDocuments } from 'yaml'
 import { inBatches } from '../../base/batches.ts'
-import type { Problem } from '../../base/errors.ts'
-import { warning } from '../../base/problems.ts'
+import { type Problem, warning } from '../../base/errors.ts'
 import { isObject } from '../../base/shape.ts'
 import { dataLoss, describeLoss, isSameObject } from '../../core/plan/data-loss.ts'
 import type { NamedObject } from '../../core/stored-data.ts'

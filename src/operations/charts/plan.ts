@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto'
-import { messageOf, type Problem } from '../../base/errors.ts'
+import { blocker, messageOf, type Problem, warning } from '../../base/errors.ts'
 import { isTooNew } from '../../base/format.ts'
-import { blocker, warning } from '../../base/problems.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { type ChartsPlan, planReleases } from '../../core/plan/charts.ts'
 import type { ChartStep } from '../../core/steps.ts'

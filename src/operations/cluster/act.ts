@@ -1,4 +1,4 @@
-import type { Progress } from '../../base/events.ts'
+import { type Progress, warn } from '../../base/events.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { Health } from '../../core/plan/health.ts'
 import { whyNoDrain } from '../../core/plan/roll.ts'
@@ -86,7 +86,7 @@ async function uncordonNode({ operation, cluster, steps = [] }: Subject, node: s
     // The other steps may remove the reason: a full etcd, or a broken machine that served a webhook.
     if (steps.every(({ action }) => action === 'uncordon-node') || !(error instanceof KubeApiError))
       throw error
-    operation.report({ type: 'warning', message: `${node} stays cordoned: ${error.message}` })
+    warn(operation.report, `${node} stays cordoned: ${error.message}`)
   }
 }
 
@@ -104,8 +104,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
   const { problem, isDown } = health?.machines.find(({ id }) => id === step.machine) ?? {}
   const obstacle = health && whyNoDrain(health)
   if (obstacle === undefined) await drain(at, step.machine, progress)
-  else if (!at.drain?.cloudOnly)
-    operation.report({ type: 'warning', message: `${step.machine} is not drained, because ${obstacle}` })
+  else if (!at.drain?.cloudOnly) warn(operation.report, `${step.machine} is not drained, because ${obstacle}`)
   if (role === 'master') {
     // A drain can take minutes, and other masters may have failed meanwhile.
     await untilSpare(operation, cluster, step.machine, { timeoutMs: quorumWaitMs, progress })

@@ -1,4 +1,5 @@
 import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import { isChartStep } from '../../core/steps.ts'
 import { destinationOf } from '../../spec/backups.ts'
 import { ignoreNewer } from '../../state/backups/backup.ts'
@@ -13,8 +14,7 @@ import { carryOutSteps } from '../carry-out.ts'
 import { refuseLosses } from '../charts/refuse-losses.ts'
 import { journalled } from '../journal.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
-import type { Operation } from '../operation.ts'
-import { clusterOf } from '../operation.ts'
+import { clusterOf, type Operation } from '../operation.ts'
 import { pruneSettings } from '../settings/proven.ts'
 import { actOn } from './act.ts'
 import { throwOnProblems } from './create.ts'
@@ -61,7 +61,7 @@ export async function applyCluster(
       throwOnProblems(plan.problems, `The declaration of ${cluster} has errors`)
       const ofCharts = plan.charts?.losses ?? []
       if (!options.deletesData) refuseLosses(cluster, ofCharts, 'Nothing was changed.')
-      for (const { message } of [...plan.losses, ...ofCharts]) operation.report({ type: 'warning', message })
+      for (const { message } of [...plan.losses, ...ofCharts]) warn(operation.report, message)
       try {
         const mayBeIncomplete = await carryOut(operation, plan, lock, options)
         // Otherwise masters with an older agent could not read Secrets any more.
@@ -93,7 +93,7 @@ async function tryDestination(operation: Operation, { declared: cluster, steps }
   })
   if (backups.some(({ copiedTo }) => copiedTo)) return
   const message = `No backup has reached the destination. Masters of an earlier release copy none: replace them with \`holdfast rolling-update cluster ${cluster.name} --yes\`.`
-  operation.report({ type: 'warning', message })
+  warn(operation.report, message)
 }
 
 /** Returns whether checks may still fail. */

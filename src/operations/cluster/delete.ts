@@ -1,10 +1,9 @@
 import { HoldfastError, hasCode, InvalidInputError, type Problem } from '../../base/errors.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
-import { hasGroups } from '../../clouds/cloud.ts'
+import { warn } from '../../base/events.ts'
+import { type Cloud, hasGroups } from '../../clouds/cloud.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { planDelete, planDeleteMachines } from '../../core/plan/delete.ts'
-import type { CloudStep, PlanStep } from '../../core/steps.ts'
-import { isCloudStep } from '../../core/steps.ts'
+import { type CloudStep, isCloudStep, type PlanStep } from '../../core/steps.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { clusterNotFound, tryReadDeclared } from '../../state/declared.ts'
 import { forgetCredentials } from '../../state/pki/credentials.ts'
@@ -12,11 +11,9 @@ import { isKey, keys } from '../../state/store/keys.ts'
 import type { HeldLock } from '../../state/store/lock.ts'
 import { deletionFormat } from '../../state/store/marks.ts'
 import { checkKubeconfig, removeKubeconfig } from '../access/export-kubeconfig.ts'
-import type { Act } from '../carry-out.ts'
-import { carryOutSteps } from '../carry-out.ts'
+import { type Act, carryOutSteps } from '../carry-out.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
-import type { Operation } from '../operation.ts'
-import { clusterOf } from '../operation.ts'
+import { clusterOf, type Operation } from '../operation.ts'
 import { lossWarnings } from './losses.ts'
 
 /** More rounds than any deletion needs. Machines that were just starting are found in the next round. */
@@ -85,8 +82,7 @@ export async function deleteCluster(
   const cloud = await cloudOf(operation, cluster)
   await withOperationLock(operation, cluster, async (lock) => {
     if (options.keepVolumes) {
-      for (const { message } of await unkeptData(operation, cluster))
-        operation.report({ type: 'warning', message })
+      for (const { message } of await unkeptData(operation, cluster)) warn(operation.report, message)
       return removeEverything(operation, cloud, cluster, lock, options)
     }
     // If the machines belong to another store's cluster, so do the context and the credentials.

@@ -83,7 +83,7 @@ const cannotStart = (cluster: Cluster, { title, reason }: Obstacle): HoldfastErr
   })
 
 /** Checks the cluster's health between the steps of a plan that replaces machines. */
-export interface Gate {
+interface Gate {
   /**
    * Waits until these steps can begin safely.
    * @throws HoldfastError `checks-not-passed`, with the obstacles.

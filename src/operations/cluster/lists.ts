@@ -1,5 +1,4 @@
-import { type HoldfastError, hasCode, InvalidInputError, type Problem } from '../../base/errors.ts'
-import { warning } from '../../base/problems.ts'
+import { type HoldfastError, hasCode, InvalidInputError, type Problem, warning } from '../../base/errors.ts'
 import type { Inventory, Machine } from '../../core/inventory.ts'
 import { outdatedMachines } from '../../core/plan/machine-settings.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'

@@ -1,6 +1,5 @@
-import { messageOf, type Problem } from '../../base/errors.ts'
+import { messageOf, type Problem, warning } from '../../base/errors.ts'
 import { rethrowTooNew } from '../../base/format.ts'
-import { warning } from '../../base/problems.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { dataLoss, describeLoss } from '../../core/plan/data-loss.ts'
 import { readNodeData } from '../../kube/api/node-data.ts'

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { InvalidInputError } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import { needsLocalImage } from '../../control-plane/checks/addons.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
@@ -24,7 +25,7 @@ export async function checkMachine(operation: Operation, declaration: Declaratio
     )
   }
   for (const { message, remedy } of problems) {
-    operation.report({ type: 'warning', message: remedy ? `${message}. ${remedy}` : message })
+    warn(operation.report, remedy ? `${message}. ${remedy}` : message)
   }
 }
 

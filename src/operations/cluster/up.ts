@@ -1,4 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { clusterDeleted, refuseUnfinishedDeletion, tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -73,10 +74,10 @@ const withoutMetricsServer =
     const declaration = await wanted(existing)
     if (existing) return declaration
     const { cluster } = declaration
-    report({
-      type: 'warning',
-      message: `${cluster.metadata.name} gets no metrics-server, because its machines cannot pull the image. To add it later, load the image with \`holdfast load image\` and set \`addons.metricsServer\` to true.`,
-    })
+    warn(
+      report,
+      `${cluster.metadata.name} gets no metrics-server, because its machines cannot pull the image. To add it later, load the image with \`holdfast load image\` and set \`addons.metricsServer\` to true.`,
+    )
     const addons = { ...cluster.spec.addons, metricsServer: false }
     return { ...declaration, cluster: { ...cluster, spec: { ...cluster.spec, addons } } }
   }

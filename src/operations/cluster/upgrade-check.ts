@@ -1,11 +1,10 @@
-import { InvalidInputError, type Problem } from '../../base/errors.ts'
-import { error } from '../../base/problems.ts'
+import { error, InvalidInputError, type Problem } from '../../base/errors.ts'
 import { compareVersions } from '../../core/plan/versions.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'
 import type { Cluster } from '../operation.ts'
 
 /** An API that a client has used since an apiserver started, and the release that removes it, such as `1.38`. */
-export interface DeprecatedApi {
+interface DeprecatedApi {
   group: string
   version: string
   resource: string

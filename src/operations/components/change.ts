@@ -15,7 +15,7 @@ export interface ChangedComponent {
   afterMs: number
 }
 
-export interface MachineChange {
+interface MachineChange {
   machine: string
   /** The state of its components just before. */
   own: readonly ComponentStatus[]

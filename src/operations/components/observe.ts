@@ -53,7 +53,7 @@ const facts: Record<ComponentName, Omit<ComponentFacts, 'name' | 'isUnit'>> = {
 }
 
 /** `stopped`: on purpose. `down`: it should run, and does not. */
-export type ComponentState = 'ready' | 'running' | 'stopped' | 'down' | 'unknown'
+type ComponentState = 'ready' | 'running' | 'stopped' | 'down' | 'unknown'
 
 export interface ComponentStatus extends Omit<Probed, 'name' | 'stoppedAt'> {
   machine: string

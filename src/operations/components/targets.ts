@@ -4,15 +4,13 @@ import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { declaredClusters } from '../../state/declared.ts'
 import { machineNotFound } from '../machines/machines.ts'
-import type { Operation } from '../operation.ts'
-import { openCluster } from '../operation.ts'
+import { type Operation, openCluster } from '../operation.ts'
 
 export interface Targets {
   cloud: Cloud
   agents: MachineAgents
   cluster: string
   masters: Machine[]
-  /** The selected machines. */
   chosen: Machine[]
 }
 

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { warn } from '../../base/events.ts'
 import { within } from '../../base/time-limit.ts'
 import { StoreUnavailableError } from '../../state/store/store.ts'
 import { readJournals } from '../journal.ts'
@@ -69,7 +70,7 @@ export async function* followEvents(
       if (news.length > 0) yield news
     } catch (error) {
       if (!(error instanceof StoreUnavailableError)) throw error
-      if (!isStoreDown) operation.report({ type: 'warning', message: `${error.message}. Trying again.` })
+      if (!isStoreDown) warn(operation.report, `${error.message}. Trying again.`)
       isStoreDown = true
     }
     await sleep(pauseMs, undefined, { signal: operation.stop }).catch(() => {})

@@ -14,7 +14,7 @@ import { exportImage, fullImageName, isArchiveFile, reasonOf } from './image-arc
 
 const importTimeoutMs = 300_000
 
-export interface ImageSource {
+interface ImageSource {
   /** As the user wrote it: an archive, or the name of an image that docker, podman or containerd has. */
   source: string
   /** Path of the archive, if it is one. */

@@ -17,5 +17,4 @@ export const pods = [
   'coredns',
 ]
 
-/** Components that have logs. */
 export const components = [...Object.keys(units), 'system', ...pods]

@@ -1,4 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import { nearest, orList } from '../../spec/nearest.ts'
 import type { Operation } from '../operation.ts'
@@ -45,7 +46,7 @@ export async function logsCommand(
   const failure = await whyClosed(cloud, machine.id)
   const written = failure === undefined ? undefined : await cloud.console?.(machine.id)
   if (written !== undefined) {
-    operation.report({ type: 'warning', message: `${failure}\nThis is its console instead:` })
+    warn(operation.report, `${failure}\nThis is its console instead:`)
     return { console: lastLines(written, tailLines) }
   }
   const lines = String(tailLines)

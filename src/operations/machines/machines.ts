@@ -3,8 +3,7 @@ import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { nearest } from '../../spec/nearest.ts'
 import { declaredClusters } from '../../state/declared.ts'
-import type { Operation } from '../operation.ts'
-import { openCluster } from '../operation.ts'
+import { type Operation, openCluster } from '../operation.ts'
 
 interface FoundMachine {
   cloud: Cloud

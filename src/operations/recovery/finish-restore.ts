@@ -1,5 +1,5 @@
 import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
-import { asStep } from '../../base/events.ts'
+import { asStep, warn } from '../../base/events.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import { retry, untilClear } from '../../base/until.ts'
 import { bindRecordedGroup, readAdministrators, recordBoundGroup } from '../../kube/api/administrators.ts'
@@ -15,8 +15,7 @@ import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../certs/forget-old-keys.ts'
 import { validateCluster } from '../cluster/validate.ts'
-import type { Cluster } from '../operation.ts'
-import { type Operation, throwIfStopped } from '../operation.ts'
+import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 
 const askEveryMs = 200
 const etcdTimeoutMs = 10_000
@@ -34,9 +33,7 @@ export async function finishRestore(
 ): Promise<void> {
   const { report, store } = operation
   const orWarn = (warning: string, action: (api: KubeApi) => Promise<unknown>): Promise<unknown> =>
-    withAdminApi(cluster, action).catch((error: unknown) =>
-      report({ type: 'warning', message: `${warning}. ${messageOf(error)}` }),
-    )
+    withAdminApi(cluster, action).catch((error: unknown) => warn(report, `${warning}. ${messageOf(error)}`))
   // This comes first, because until then the restored data decides which kubeconfigs and authorities work.
   await asStep(report, 'revoked', 'Wait for the API, and keep out what was revoked', () =>
     onceItAnswers(operation, cluster, restored, async (api) => {

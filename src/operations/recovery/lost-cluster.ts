@@ -1,5 +1,6 @@
 import { parseBucketUrl } from '../../base/aws/bucket.ts'
 import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import { endpointError } from '../../spec/backups.ts'
 import { withVersion } from '../../spec/change.ts'
@@ -94,7 +95,7 @@ async function warnOfOtherKey({ home, report }: Operation, privateKey: string): 
   if (!(await usesOtherKey(home, privateKey))) return
   const message =
     'This home already has another key for backups, and only that one will open new ones. Save it, too: `holdfast export backup-key`.'
-  report({ type: 'warning', message })
+  warn(report, message)
 }
 
 /** Takes the keys from the newest backup, so that rotations and revocations before it stay in effect. */
@@ -108,10 +109,7 @@ async function newerKeys(
       const state = await unsealState((await source.state(backup)) ?? '', backup, privateKey)
       return Object.fromEntries(Object.entries(state).filter(([key]) => key.startsWith('pki/')))
     } catch (error) {
-      report({
-        type: 'warning',
-        message: `${messageOf(error)}. Keys that were replaced before it may work again.`,
-      })
+      warn(report, `${messageOf(error)}. Keys that were replaced before it may work again.`)
     }
   }
   return {}

@@ -1,19 +1,32 @@
+import { componentVersions } from '../../assets/versions.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
-import { type DataSurvey, isLost, type SurveyQuestion } from '../../control-plane/control-plane.ts'
+import {
+  type DataSurvey,
+  isLost,
+  type MasterVersion,
+  type SurveyQuestion,
+} from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
+import { compareVersions, minorOf, versionError } from '../../spec/kubernetes-version.ts'
+import type { Backup } from '../../state/backups/backup.ts'
 import { warnOfNewer } from '../../state/backups/operator.ts'
 import type { BackupSource } from '../../state/backups/store.ts'
+import { refuseNewerSeal } from '../../state/legacy.ts'
 import type { SecretsKey } from '../../state/pki/secrets-keys.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { HeldLock } from '../../state/store/lock.ts'
 import { type Restored, rebuiltFormat } from '../../state/store/marks.ts'
-import { adoptSecretsKeys } from '../backups/secrets.ts'
-import { withPlainSnapshot } from '../backups/snapshot.ts'
+import {
+  adoptSecretsKeys,
+  type BackupAccess,
+  lackingSecretsKeys,
+  snapshotKey,
+  withPlainSnapshot,
+} from '../backups/secrets.ts'
 import { backupsOf } from '../backups/store.ts'
 import { refuseLostLock } from '../lock.ts'
 import type { Cluster, Operation } from '../operation.ts'
-import { checkRestorable } from './restorable.ts'
 import { generationsOf, readUnfinished } from './unfinished.ts'
 
 /** Finds every copy of a cluster's data. Changes none of them. */
@@ -33,7 +46,7 @@ export async function surveyData(
   })
 }
 
-export interface RebuildOptions {
+interface RebuildOptions {
   /** Where the backup is. Default: among the cluster's backups. */
   source?: BackupSource
   /** The private key for backups, if it is not in this home. */
@@ -126,4 +139,55 @@ async function registerNodes(operation: Operation, cluster: Cluster): Promise<vo
     }
   }
   await Promise.all(machines.filter(({ state }) => state === 'running').map(restart))
+}
+
+const etcdOf = (kubernetesVersion: string): string => minorOf(componentVersions(kubernetesVersion).etcd)
+
+/**
+ * Older backups do not record their storage version. Their data is no newer than the member that it came from, or the
+ * master that took it.
+ */
+function storageOf({ storageVersion, etcdVersion, kubernetesVersion }: Backup): string {
+  if (storageVersion) return minorOf(storageVersion)
+  const member = minorOf(etcdVersion)
+  if (versionError(kubernetesVersion)) return member
+  const master = etcdOf(kubernetesVersion)
+  return compareVersions(master, member) < 0 ? master : member
+}
+
+/** @throws HoldfastError `backup-too-new`. Pure. */
+export function refuseNewerEtcd(backup: Backup, masters: readonly MasterVersion[]): void {
+  const [oldest] = masters.toSorted((one, other) => compareVersions(one.etcdVersion, other.etcdVersion))
+  if (!oldest) return
+  const runs = minorOf(oldest.etcdVersion)
+  const needs = storageOf(backup)
+  if (compareVersions(needs, runs) <= 0) return
+  throw new HoldfastError(
+    'backup-too-new',
+    `Backup ${backup.id} needs etcd ${needs}, but ${oldest.id} runs ${runs}`,
+    {
+      remedy: `Upgrade ${backup.cluster} to Kubernetes ${backup.kubernetesVersion} first, or use an older backup.`,
+      exitCode: 2,
+    },
+  )
+}
+
+/**
+ * Everything that can be known about a restore before it changes anything.
+ * @returns the keys for Secrets that the cluster has to adopt
+ * @throws HoldfastError `backup-damaged`, `backup-too-new`, `format-too-new`, and those of `lackingSecretsKeys`
+ */
+export async function checkRestorable(
+  operation: Operation,
+  cluster: Cluster,
+  backup: Backup,
+  masters: readonly MasterVersion[],
+  access: BackupAccess,
+): Promise<SecretsKey[]> {
+  refuseNewerSeal(await access.source.state(backup), `Backup ${backup.id}`)
+  refuseNewerEtcd(backup, masters)
+  await access.source.verify(backup)
+  const lacking = await lackingSecretsKeys(operation, backup, access)
+  await snapshotKey(operation, cluster, backup, access)
+  return lacking
 }

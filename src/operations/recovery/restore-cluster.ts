@@ -1,5 +1,6 @@
 import { kubernetes } from '../../base/constants.ts'
 import { messageOf } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import { withVersion } from '../../spec/change.ts'
 import { minorOf } from '../../spec/kubernetes-version.ts'
@@ -43,7 +44,7 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
     const proven = withProvenSettings(declaration, lost.state)
     const message =
       'The backup declares settings that had not reached all machines. The cluster gets those from before that change.'
-    if (proven) operation.report({ type: 'warning', message })
+    if (proven) warn(operation.report, message)
     await writeState(operation, { ...lost, declaration, ...proven })
   })
   await backupPublicKey(operation.home, lost.privateKey)
@@ -82,7 +83,7 @@ async function withAssets(operation: Operation, declaration: Declaration): Promi
     )
     if (!pinned || pinned === spec.kubernetesVersion) throw error
     const message = `Kubernetes ${spec.kubernetesVersion} is not available, so the cluster gets ${pinned}. ${messageOf(error)}`
-    operation.report({ type: 'warning', message })
+    warn(operation.report, message)
     return withAssets(operation, withVersion(declaration, pinned))
   }
 }

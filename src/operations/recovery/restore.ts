@@ -15,11 +15,10 @@ import { journalled } from '../journal.ts'
 import { withLockedCluster } from '../lock.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { finishRestore } from './finish-restore.ts'
-import { rebuildEtcd, refuseRivals, surveyData } from './rebuild.ts'
-import { checkRestorable, refuseNewerEtcd } from './restorable.ts'
+import { checkRestorable, rebuildEtcd, refuseNewerEtcd, refuseRivals, surveyData } from './rebuild.ts'
 import { forgetFailedAttempt, generationsOf } from './unfinished.ts'
 
-export interface RestoreBackupOptions {
+interface RestoreBackupOptions {
   gone?: readonly string[]
   /** The private key for backups, if it is not in this home. */
   keyFile?: string
@@ -27,7 +26,7 @@ export interface RestoreBackupOptions {
   backUpFirst?: boolean
 }
 
-export interface RestorePlan {
+interface RestorePlan {
   backup: Backup
   /** Otherwise it belongs to an earlier cluster with the same name. */
   isOwn: boolean

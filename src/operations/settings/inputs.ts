@@ -1,8 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { readFile, stat } from 'node:fs/promises'
-import { ignoreErrno, messageOf, type Problem } from '../../base/errors.ts'
+import { blocker, ignoreErrno, messageOf, type Problem } from '../../base/errors.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
-import { blocker } from '../../base/problems.ts'
 import { decodeInput, inputLimits } from '../../spec/input.ts'
 import { type FoundReference, referenceKey, referencesIn } from '../../spec/settings/references.ts'
 import type { Reference } from '../../spec/settings/types.ts'
@@ -25,7 +24,7 @@ export const referencesOf = ({ cluster, groups }: Declaration): FoundReference[]
     referencesIn(spec).map(({ reference, path }) => ({ reference, path: [...root, 'spec', ...path] })),
   )
 
-export interface ReadInputs {
+interface ReadInputs {
   /** The stored ones, and what this computer has for the declaration's references. */
   inputs: Record<string, Input>
   /** Keys of the references whose stored text was used, because this computer does not have it. */

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
-import { jsonFormat } from '../../base/format.ts'
-import { mapOf, object, objectWith } from '../../base/shape.ts'
+import { type RecordOf, structFormat } from '../../base/format.ts'
+import { mapOf, objectWith } from '../../base/shape.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { fingerprintOf } from '../../spec/settings/of-group.ts'
 import { referenceKey, referencesIn } from '../../spec/settings/references.ts'
@@ -20,15 +20,12 @@ import type { StateStore } from '../../state/store/store.ts'
 import { referencesOf } from './inputs.ts'
 
 /** The settings that all machines last had at the end of an update. */
-interface Proven {
-  cluster: GroupSettings
-  groups: Record<string, NodeSettings>
-  inputs: Record<string, Input>
-}
-
-const provenFormat = jsonFormat(
-  object<Proven>({ cluster: objectWith({}), groups: mapOf(objectWith({})), inputs: inputsShape }),
-)
+type Proven = RecordOf<typeof provenFormat>
+const provenFormat = structFormat({
+  cluster: objectWith<GroupSettings>({}),
+  groups: mapOf(objectWith<NodeSettings>({})),
+  inputs: inputsShape,
+})
 
 function settingsOf({ cluster: { spec }, groups }: Declaration): Omit<Proven, 'inputs'> {
   const own = groups.map(({ metadata, spec }) => [metadata.name, settingsIn(spec, NODE_SETTINGS)] as const)

@@ -1,6 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { Problem } from '../../base/errors.ts'
-import { blocker } from '../../base/problems.ts'
+import { blocker, type Problem } from '../../base/errors.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import type { PlanStep } from '../../core/steps.ts'
 import { andList } from '../../spec/nearest.ts'

@@ -23,8 +23,7 @@ import { validateCluster } from '../cluster/validate.ts'
 import { listEvents } from '../events/events.ts'
 import { pods, units } from '../machines/log-sources.ts'
 import { journalCommand, podLogScript } from '../machines/logs.ts'
-import type { Cluster } from '../operation.ts'
-import { type Operation, throwIfStopped } from '../operation.ts'
+import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { redactor, withoutFreeTexts } from './redact.ts'
 
 export interface SupportBundle {

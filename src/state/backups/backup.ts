@@ -51,7 +51,6 @@ interface Encrypted {
   secretsKey?: string
 }
 
-/** The names of a backup's files. */
 export function filesOf({ id, encrypted }: Backup): Record<'snapshot' | 'state' | 'record', string> {
   const ending = encrypted ? '.age' : ''
   return { snapshot: `${id}.db${ending}`, state: `${id}.state${ending}`, record: `${id}.json` }

@@ -9,8 +9,7 @@ import { object, optional, string } from '../../base/shape.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import type { DestinationSpec } from '../../spec/backups.ts'
 import { keys } from '../store/keys.ts'
-import type { StateStore } from '../store/store.ts'
-import { readRecord } from '../store/store.ts'
+import { readRecord, type StateStore } from '../store/store.ts'
 import { backupsInBucket } from './bucket.ts'
 import { bucketObjects } from './bucket-objects.ts'
 import { backupsInFolder, noRoom } from './folder.ts'
@@ -40,7 +39,7 @@ export async function readDestination(store: StateStore, cluster: string): Promi
 }
 
 /** How this process reaches S3 if the destination does not say. */
-export type UsualAws = Pick<BucketOptions, 'credentials' | 'endpoint' | 'region'>
+type UsualAws = Pick<BucketOptions, 'credentials' | 'endpoint' | 'region'>
 
 export interface DestinationStore extends BackupStore {
   /** Proves that backups can be written, listed and removed. @throws HoldfastError `backups-unavailable`, `backups-full` */

@@ -20,12 +20,11 @@ import { removableBackups } from './state.ts'
 import { abandonedMs, type BackupSource, type BackupStore, backupExists, refuseDamagedFile } from './store.ts'
 
 /** Backups of this home. */
-export interface BackupFolder extends BackupStore {
+interface BackupFolder extends BackupStore {
   /** The keys for Secrets, which older backups have in plain text. */
   secretsKeys(backup: Backup): Promise<string | undefined>
 }
 
-/** A backup and the folder that has its files. */
 interface FoundBackup {
   backup: Backup
   folder: string

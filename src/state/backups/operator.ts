@@ -1,12 +1,11 @@
 import { operatorAws } from '../../base/aws/operator.ts'
 import { messageOf } from '../../base/errors.ts'
-import type { Report } from '../../base/events.ts'
+import { type Report, warn } from '../../base/events.ts'
 import type { Home } from '../../base/system/home.ts'
 import { isKey } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
 import type { OnNewer } from './backup.ts'
-import type { Destination, DestinationStore } from './destination.ts'
-import { openDestination, readDestination } from './destination.ts'
+import { type Destination, type DestinationStore, openDestination, readDestination } from './destination.ts'
 import { mirrored } from './mirrored.ts'
 import type { BackupStore } from './store.ts'
 
@@ -34,7 +33,7 @@ export async function withCopies(
 ): Promise<BackupStore> {
   const destination = isKey(cluster) ? await readDestination(store, cluster) : undefined
   return mirrored(own, destination && openAsOperator({ home }, destination), (error) =>
-    report({ type: 'warning', message: messageOf(error) }),
+    warn(report, messageOf(error)),
   )
 }
 
@@ -42,8 +41,7 @@ export async function withCopies(
 export function warnOfNewer({ report }: { report: Report }): OnNewer {
   const named = new Set<string>()
   return ({ id, error }) => {
-    if (!named.has(id))
-      report({ type: 'warning', message: `${error.message}. It cannot be used (${error.code}).` })
+    if (!named.has(id)) warn(report, `${error.message}. It cannot be used (${error.code}).`)
     named.add(id)
   }
 }

@@ -1,7 +1,7 @@
 import { rm, rmdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { ignoreErrno } from '../../base/errors.ts'
-import { type Format, jsonFormat } from '../../base/format.ts'
+import { type Format, jsonFormat, type RecordOf, structFormat } from '../../base/format.ts'
 import { object, string } from '../../base/shape.ts'
 import { makeFolder, readIfThere, writeDurably } from '../../base/system/files.ts'
 import type { Home } from '../../base/system/home.ts'
@@ -11,14 +11,7 @@ import { type CertificatePair, certificateInfo, isIssuedBy, issueCertificate } f
 import { ensureClusterPki, readAuthorityCertificate } from './cluster-pki.ts'
 
 /** An operator's credentials: certificates issued by the store's authorities. */
-export interface OperatorCredentials {
-  /** Cluster administrator of Kubernetes. */
-  admin: CertificatePair
-  caPem: string
-  /** Client of both etcd clusters. */
-  etcd: CertificatePair
-  etcdCaPem: string
-}
+export type OperatorCredentials = RecordOf<typeof credentialsFormat>
 
 interface Operator {
   home: Home
@@ -27,11 +20,16 @@ interface Operator {
 
 const pair = object<CertificatePair>({ certPem: string, keyPem: string })
 
-const pairFormat: Format<CertificatePair> = jsonFormat(pair)
+const pairFormat = jsonFormat(pair)
 
-const credentialsFormat = jsonFormat(
-  object<OperatorCredentials>({ admin: pair, caPem: string, etcd: pair, etcdCaPem: string }),
-)
+const credentialsFormat = structFormat({
+  /** Cluster administrator of Kubernetes. */
+  admin: pair,
+  caPem: string,
+  /** Client of both etcd clusters. */
+  etcd: pair,
+  etcdCaPem: string,
+})
 
 const dayMs = 24 * 3600 * 1000
 const renewBeforeMs = 30 * dayMs

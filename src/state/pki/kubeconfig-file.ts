@@ -22,7 +22,7 @@ export async function kubeconfigTarget(files: readonly string[]): Promise<string
 }
 
 /** The owner of new files and folders: under sudo, the caller. Existing files keep their owner. */
-export interface FileOwner {
+interface FileOwner {
   uid: number
   gid: number
 }

@@ -1,8 +1,7 @@
-import { type Format, jsonFormat } from '../../base/format.ts'
-import { isObject, object, oneOf, string } from '../../base/shape.ts'
+import { jsonFormat } from '../../base/format.ts'
+import { isObject, object, oneOf, string, struct } from '../../base/shape.ts'
 import { type AuthorityName, keys } from '../store/keys.ts'
-import type { StateStore } from '../store/store.ts'
-import { readRecord } from '../store/store.ts'
+import { readRecord, type StateStore } from '../store/store.ts'
 import { type CertificatePair, certificatesIn, createAuthority, crossSign } from './certificates.ts'
 
 /** A certificate authority, and the other authorities that its cluster trusts at the moment. */
@@ -33,32 +32,23 @@ type Records = Record<AuthorityName, string>
  */
 export type Rotation = FinishedRotation | RunningRotation
 
-interface FinishedRotation {
-  stage: 'done'
-  present: Records
-}
+type FinishedRotation = ReturnType<typeof finished>
+type RunningRotation = ReturnType<typeof running>
 
-interface RunningRotation {
-  stage: RotationStage
-  present: Records
-  next: Records
+const records = object<Records>({ ca: string, 'front-proxy-ca': string, 'etcd-ca': string })
+const finished = struct({ stage: oneOf('done'), present: records })
+const running = struct({
+  stage: oneOf<RotationStage>('trust', 'sign', 'retire'),
+  present: records,
+  next: records,
   /**
    * Always empty, and never used; older agents need the field. A certificate of the next authority for the present one
    * would keep everything valid that the present one ever signs.
    */
-  back: string
-}
-
-const records = object<Records>({ ca: string, 'front-proxy-ca': string, 'etcd-ca': string })
-const finished = object<FinishedRotation>({ stage: oneOf('done'), present: records })
-const running = object<RunningRotation>({
-  stage: oneOf('trust', 'sign', 'retire'),
-  present: records,
-  next: records,
   back: string,
 })
 
-export const rotationFormat: Format<Rotation> = jsonFormat<Rotation>((value, path) =>
+export const rotationFormat = jsonFormat<Rotation>((value, path) =>
   isObject(value) && value.stage === 'done' ? finished(value, path) : running(value, path),
 )
 

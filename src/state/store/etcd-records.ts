@@ -3,8 +3,7 @@ import { listOf, number, object, oneOf, optional, string } from '../../base/shap
 import type { Genesis, MemberRecord, SeatRecord, Stamp } from '../../core/quorum/records.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { keys } from './keys.ts'
-import type { StateStore } from './store.ts'
-import { readRecord } from './store.ts'
+import { readRecord, type StateStore } from './store.ts'
 
 export const genesisFormat = jsonFormat(
   object<Genesis>({

@@ -5,7 +5,7 @@ import { type StateStore, StoreConflictError } from './store.ts'
 
 const lockFormat = structFormat({ holder: string, nonce: optional(string) })
 
-export interface LockOptions {
+interface LockOptions {
   /** Who wants the lock. Others see this and pass it to `stateOf`. */
   holder: string
   /** A lock that is not renewed for this long may be taken. Everyone who wants this lock uses the same term. */

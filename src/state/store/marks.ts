@@ -1,10 +1,9 @@
-import type { RecordOf } from '../../base/format.ts'
-import { jsonFormat, structFormat } from '../../base/format.ts'
+import { type RecordOf, structFormat } from '../../base/format.ts'
 import { boolean, listOf, number, object, optional, string } from '../../base/shape.ts'
 import type { EtcdName } from '../../spec/types.ts'
 
 /** `CLUSTER/deletion.json`. Only its existence matters. */
-export const deletionFormat = jsonFormat(object<object>({}))
+export const deletionFormat = structFormat({})
 
 /** `CLUSTER/restoring.json`: the backup from which the cluster is being created again. */
 export const restoringFormat = structFormat({ backup: string })
@@ -20,13 +19,8 @@ export interface Attempt {
 
 const generations = optional(object<Generations>({ main: optional(number), events: optional(number) }))
 
-interface Undo extends Attempt {
-  backup: string
-  before?: string
-}
-
 /** `CLUSTER/undo.json`: the backup that `etcd restore` is putting in place, and the one that it took before. */
-export const undoFormat = jsonFormat(object<Undo>({ backup: string, before: optional(string), generations }))
+export const undoFormat = structFormat({ backup: string, before: optional(string), generations })
 
 /** The data that a restore or recovery gives etcd `main`. */
 export interface Restored {
@@ -36,9 +30,7 @@ export interface Restored {
 }
 
 /** `CLUSTER/rebuilt.json`. */
-export const rebuiltFormat = jsonFormat(
-  object<Restored & Attempt>({ isCurrent: boolean, sizeBytes: number, generations }),
-)
+export const rebuiltFormat = structFormat({ isCurrent: boolean, sizeBytes: number, generations })
 
 /** `CLUSTER/local-home.json`: the home whose local cloud has the machines. */
 export const localHomeFormat = structFormat({ home: string })

@@ -1,12 +1,10 @@
-import type { RecordOf } from '../../base/format.ts'
-import { structFormat } from '../../base/format.ts'
+import { type RecordOf, structFormat } from '../../base/format.ts'
 import { mapOf, number, object, objectWith, optional, type Shape, string } from '../../base/shape.ts'
 import { digestOf, type Fingerprint } from '../../spec/settings/of-group.ts'
 import { referenceKey } from '../../spec/settings/references.ts'
 import type { Content, GroupSettings } from '../../spec/settings/types.ts'
 import { keys } from './keys.ts'
-import type { StateStore } from './store.ts'
-import { readRecord } from './store.ts'
+import { readRecord, type StateStore } from './store.ts'
 
 export const noSettings: SettingsRecord = { settings: {}, texts: {} }
 

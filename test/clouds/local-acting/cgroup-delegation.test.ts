@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { delegateControllers } from '../../../src/clouds/local/machine/cgroup-delegation.ts'
+import { delegateControllers } from '../../../src/clouds/local/machine/cgroup.ts'
 import { scratch } from '../../assets/scratch.ts'
 
 const unified = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'].find((folder) =>

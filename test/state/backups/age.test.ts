@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { withPlainSnapshot } from '../../../src/operations/backups/snapshot.ts'
+import { withPlainSnapshot } from '../../../src/operations/backups/secrets.ts'
 import { createCluster } from '../../../src/operations/cluster/create.ts'
 import { openCluster } from '../../../src/operations/operation.ts'
 import {

@@ -4,7 +4,7 @@ const namespace = 'kube-system'
 const group = 'rbac.authorization.k8s.io'
 
 /** Allowed on objects of an API group: `['', 'nodes', 'get list watch']`. */
-export type Right = readonly [group: string, resources: string, verbs: string]
+type Right = readonly [group: string, resources: string, verbs: string]
 
 /** A ServiceAccount with rights in the whole cluster. Its pods use leases to elect a leader. */
 export function account(name: string, rights: readonly Right[]): Manifest[] {

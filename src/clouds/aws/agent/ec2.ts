@@ -48,7 +48,7 @@ export interface Ec2 {
   createVolume(options: NewVolume): Promise<SeatVolume>
 }
 
-export interface NewVolume {
+interface NewVolume {
   zone: string
   sizeGib: number
   tags: Record<string, string>

@@ -1,7 +1,6 @@
 import { partitionOf } from '../../../base/aws/endpoints.ts'
 import { textAt } from '../../../base/aws/xml.ts'
-import { messageOf, type Problem } from '../../../base/errors.ts'
-import { blocker, warning } from '../../../base/problems.ts'
+import { blocker, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import { isObject } from '../../../base/shape.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration } from '../../../spec/types.ts'

@@ -1,6 +1,5 @@
 import { elementsAt, textAt } from '../../../base/aws/xml.ts'
-import type { Problem } from '../../../base/errors.ts'
-import { blocker, warning } from '../../../base/problems.ts'
+import { blocker, type Problem, warning } from '../../../base/errors.ts'
 import { apiRecord } from '../../../spec/aws.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { AwsApi } from '../api.ts'

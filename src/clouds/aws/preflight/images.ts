@@ -1,6 +1,5 @@
 import { textAt } from '../../../base/aws/xml.ts'
-import type { Problem } from '../../../base/errors.ts'
-import { blocker, warning, withoutRepeats } from '../../../base/problems.ts'
+import { blocker, type Problem, warning, withoutRepeats } from '../../../base/errors.ts'
 import { isObject } from '../../../base/shape.ts'
 import type { Declaration } from '../../../spec/types.ts'
 import { type AwsApi, filters, orNothing, type Parameters } from '../api.ts'

@@ -1,6 +1,5 @@
 import { textAt } from '../../../base/aws/xml.ts'
-import type { Problem } from '../../../base/errors.ts'
-import { blocker } from '../../../base/problems.ts'
+import { blocker, type Problem } from '../../../base/errors.ts'
 import { defaultRootVolumeGib } from '../../../spec/aws.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'

@@ -1,6 +1,5 @@
 import { elementsAt, textAt, type Xml } from '../../../base/aws/xml.ts'
-import type { Problem } from '../../../base/errors.ts'
-import { blocker, warning } from '../../../base/problems.ts'
+import { blocker, type Problem, warning } from '../../../base/errors.ts'
 import { hasBastion } from '../../../spec/aws.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { blocker, warning } from '../../../base/problems.ts'
+import { blocker, type Problem, warning } from '../../../base/errors.ts'
 import { overlap, tryRange } from '../../../spec/cidr.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { freeRange } from '../../../spec/validate-ranges.ts'

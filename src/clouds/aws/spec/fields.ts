@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { blocker, error, warning } from '../../../base/problems.ts'
+import { blocker, error, type Problem, warning } from '../../../base/errors.ts'
 import { apiRecord, hasBastion, wantedRecord } from '../../../spec/aws.ts'
 import { parseCidr, tryRange } from '../../../spec/cidr.ts'
 import { andList } from '../../../spec/nearest.ts'

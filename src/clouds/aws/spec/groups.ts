@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { error, warning, withoutRepeats } from '../../../base/problems.ts'
+import { error, type Problem, warning, withoutRepeats } from '../../../base/errors.ts'
 import { nearest } from '../../../spec/nearest.ts'
 import type { InstanceGroupSpec } from '../../../spec/types.ts'
 import { type FieldError, longestPolicy, permissionErrors } from './iam.ts'

@@ -1,5 +1,4 @@
-import { messageOf, type Problem } from '../../../base/errors.ts'
-import { error } from '../../../base/problems.ts'
+import { error, messageOf, type Problem } from '../../../base/errors.ts'
 import { statementsOf } from '../../../spec/aws.ts'
 import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
 import { discoveryOf, rolesSinceVersion } from '../../../spec/service-accounts.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { blocker, error, warning } from '../../../base/problems.ts'
+import { blocker, error, type Problem, warning } from '../../../base/errors.ts'
 import { awsZoneError, regionOf } from '../../../spec/aws-zones.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'

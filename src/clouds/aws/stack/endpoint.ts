@@ -10,7 +10,7 @@ import { apiRecord } from '../../../spec/aws.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { tags } from '../tags.ts'
 
-export interface EndpointOptions {
+interface EndpointOptions {
   cluster: string
   /** The stack's record in Route 53. */
   record: string | undefined

@@ -29,7 +29,7 @@ import { terminationHook } from '../tags.ts'
 /** If its agent does not answer, a machine is terminated after this time. */
 const leaveWithinSeconds = 90
 
-export interface MachineGroup {
+interface MachineGroup {
   name: string
   region: string
   vpc: IVpc

@@ -19,7 +19,7 @@ export type Side =
 /** Addresses that a user names. */
 export type Outside = 'apiAccess' | 'internalApiAccess' | 'sshAccess'
 
-export interface Rule {
+interface Rule {
   from: Side | Outside
   to: Side
   protocol: 'tcp' | 'udp' | 'all'

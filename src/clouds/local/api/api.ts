@@ -6,7 +6,7 @@ import type { backupCalls, SnapshotPart } from '../daemon/backups.ts'
 import { type ApiHandler, type ApiRequest, notFound } from './server.ts'
 
 /** What one machine may ask. The daemon binds it to the machine that the socket belongs to. */
-export interface MachineCalls {
+interface MachineCalls {
   machines(): Promise<Machine[]>
   volumes(seat: string): Promise<Volume[]>
   attach(volumeId: string): Promise<{ device: string }>
@@ -15,7 +15,6 @@ export interface MachineCalls {
   reboot(): Promise<void>
   /** Masters only: restarts or terminates a machine of this cluster. */
   repair(machineId: string, action: 'restart' | 'terminate'): Promise<void>
-  /** The state store with this machine's rights. */
   store(): Promise<StateStore>
   backups: ReturnType<typeof backupCalls>
 }

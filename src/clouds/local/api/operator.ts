@@ -17,14 +17,13 @@ export const daemonRevision = 1
 export interface DaemonStatus {
   pid: number
   revision?: number
-  /** Holdfast's version. */
   version: string
   /** Missing for protocol 1. */
   protocol?: number
   clusters: number
 }
 
-export interface OperatorCalls {
+interface OperatorCalls {
   daemon: Daemon
   version: string
   /** Ends the process once the answer has been sent; with `ifEmpty` only if no clusters are left. */

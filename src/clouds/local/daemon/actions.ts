@@ -49,7 +49,6 @@ export interface LocalActions {
   attachVolume(home: Home, volume: LocalVolume, machine: LocalMachine): Promise<{ device: string }>
   /** Volume ID to the machine that has it, according to the kernel. */
   attachments(home: Home, cluster: string, machines: LocalMachine[]): Promise<Map<string, string>>
-  /** Whether its data exists. */
   hasData(home: Home, volume: LocalVolume): Promise<boolean>
   /** Marks its data for deletion. `deleteVolume` or the next `sweepVolumes` completes it. */
   condemnVolume(home: Home, volume: LocalVolume): Promise<void>
@@ -69,7 +68,7 @@ export interface LocalActions {
   stopBalancer(home: Home, cluster: LocalCluster): Promise<void>
 }
 
-export interface BalancerObservation {
+interface BalancerObservation {
   process: ProcessIdentity
   /** Names of masters that new connections may go to. */
   targets: string[]

@@ -1,7 +1,6 @@
 import { messageOf } from '../../../base/errors.ts'
 import type { Target } from '../reconcile.ts'
-import type { HeldCluster, Runtime } from './state.ts'
-import { note, warn } from './state.ts'
+import { type HeldCluster, note, type Runtime, warn } from './state.ts'
 
 const retryMs = 2_000
 const sessionsEveryMs = 1_000

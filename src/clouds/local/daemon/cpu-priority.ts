@@ -1,8 +1,7 @@
 import { messageOf } from '../../../base/errors.ts'
 import type { LocalMachine } from '../types.ts'
 import type { CpuPriority } from './actions.ts'
-import type { HeldCluster, Runtime } from './state.ts'
-import { warn } from './state.ts'
+import { type HeldCluster, type Runtime, warn } from './state.ts'
 
 /*
  * All machines share this host's processors. A boot takes all the time that it can get, and on a slow computer it would

@@ -153,7 +153,6 @@ export function createDaemon(options: DaemonOptions): Daemon {
     }
   }
 
-  /** The state store with a machine's rights. */
   async function storeOf(held: HeldCluster, machineId: string): Promise<StateStore> {
     const machine = held.machines.get(machineId)
     if (!machine) throw new HoldfastError('machine-missing', `There is no machine ${machineId}`)

@@ -12,7 +12,7 @@ import {
   warn,
 } from './state.ts'
 
-export interface WantedVolume {
+interface WantedVolume {
   seat: string
   etcd: EtcdName
   zone: string

@@ -39,7 +39,7 @@ echo 300000 >/proc/self/timerslack_ns
 exec chrt --batch 0 "$@"
 `
 
-export interface MachineCommand {
+interface MachineCommand {
   command: [string, ...string[]]
   env: Record<string, string>
 }

@@ -27,9 +27,9 @@ import { haproxiesIn } from './haproxy-processes.ts'
 const startTimeoutMs = 20_000
 const adminSocket = '/run/admin.sock'
 
-export interface BalancerServer extends BalancerTarget, Omit<SlotState, 'address'> {}
+interface BalancerServer extends BalancerTarget, Omit<SlotState, 'address'> {}
 
-export interface BalancerState {
+interface BalancerState {
   process: ProcessIdentity
   /** Names of the targets that get connections once they are ready. */
   targets: string[]

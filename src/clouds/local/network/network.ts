@@ -8,8 +8,7 @@ import type { Home } from '../../../base/system/home.ts'
 import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
 import { formatIpv4 } from '../../../spec/cidr.ts'
 import type { HostRoute } from '../../../spec/validate-ranges.ts'
-import { removeGroup } from '../machine/cgroup.ts'
-import { delegateControllers } from '../machine/cgroup-delegation.ts'
+import { delegateControllers, removeGroup } from '../machine/cgroup.ts'
 import { peersOf } from '../records/fleets.ts'
 import type { LocalCluster } from '../types.ts'
 import { hostRoutes, overlaps, rangeOf } from './routes.ts'
@@ -18,7 +17,7 @@ import { addForwarding, removeForwarding } from './rules.ts'
 /** One lock for the whole host, so that two homes do not choose the same range at the same moment. */
 const lock = hostLockFile('network')
 
-export interface LocalNetwork {
+interface LocalNetwork {
   cidr: string
   gateway: string
   device: string

@@ -1,7 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { RecordOf } from '../../../base/format.ts'
-import { structFormat } from '../../../base/format.ts'
+import { type RecordOf, structFormat } from '../../../base/format.ts'
 import { boolean, listOf, number, optional, string, struct } from '../../../base/shape.ts'
 import { listIfThere, readIfThere, writeDurably } from '../../../base/system/files.ts'
 import type { Home } from '../../../base/system/home.ts'
@@ -12,7 +11,7 @@ export type Peer = ReturnType<typeof peerShape>
 const peerShape = struct({ member: string, address: string, port: number })
 
 /** What a fleet needs of this host. Commands write it, and the local cloud enforces it. */
-export type FleetNetwork = RecordOf<typeof fleetNetworkFormat>
+type FleetNetwork = RecordOf<typeof fleetNetworkFormat>
 const fleetNetworkFormat = structFormat({
   hub: string,
   /** The members' endpoints, which the hub's machines may connect to. */

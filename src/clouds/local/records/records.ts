@@ -32,7 +32,7 @@ export function localPaths(home: Pick<Home, 'dir'>) {
   } as const
 }
 
-export interface ClusterRecords {
+interface ClusterRecords {
   cluster: LocalCluster
   machines: LocalMachine[]
   volumes: LocalVolume[]

@@ -6,7 +6,7 @@ import type { Attempt } from './history.ts'
 
 /** Clients that read ConfigMaps and update them on the condition that they have not changed. */
 
-export interface RegisterClients {
+interface RegisterClients {
   /** Stops the clients, and reads each register once more. */
   stop(): Promise<RegisterResult>
 }

@@ -5,18 +5,18 @@ import { sleep } from '../clock.ts'
 import { configMapSchema } from './registers.ts'
 
 /** A change, as a watch reported it. `write` is the name of a new ConfigMap, or a register's new value. */
-export interface WatchedWrite {
+interface WatchedWrite {
   write: string
   version: bigint
 }
 
-export interface WatchResult {
+interface WatchResult {
   events: WatchedWrite[]
   /** The apiserver said that the watch's version has expired. A real client would list again, so later writes prove nothing. */
   expired: boolean
 }
 
-export interface Watcher {
+interface Watcher {
   /** Waits a while for these writes first. */
   stop(expected: readonly Expected[]): Promise<WatchResult>
 }

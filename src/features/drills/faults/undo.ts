@@ -7,7 +7,7 @@ import type { MachineFile } from '../../../kube/settings/machine-files.ts'
 import { faultFiles } from './fault.ts'
 
 /** Undoes one change. It does no harm if the change was never made. */
-export type UndoStep =
+type UndoStep =
   | { do: 'continue'; pids: number[] }
   | { do: 'delete-table'; table: string }
   | { do: 'start-unit'; unit: string }

@@ -64,7 +64,7 @@ export interface AddressReport {
 
 export type TimedObservation = FleetObservation & { atMs: number }
 
-export interface ClientResult extends LoadResult {
+interface ClientResult extends LoadResult {
   app: string
   address: string
   protocol: Protocol

@@ -1,20 +1,21 @@
 import { doorAddressUnit } from '../../../base/constants.ts'
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
-import { asStep, type Progress, type Report } from '../../../base/events.ts'
-import { untilClear } from '../../../base/until.ts'
+import { asStep, type Progress, type Report, warn } from '../../../base/events.ts'
+import { until, untilClear } from '../../../base/until.ts'
 import { servingOn } from '../../fleet/status.ts'
 import { nowMs, sleep } from '../clock.ts'
 import { all } from '../episode.ts'
 import type { MachineFault } from '../faults/fault.ts'
 import { watchCpus } from '../heal.ts'
 import type { Injector } from '../injector.ts'
-import { type FleetClients, startFleetClients } from './clients.ts'
-import { whyToEndEarly } from './guard.ts'
+import { shownUrl, startProbe } from '../probe.ts'
+import { detectProtocol, startAddressClient } from './address-client.ts'
+import { type FleetSituation, whyToEndEarly } from './guard.ts'
 import { type FleetDrillReport, fleetReportOf, type Recorded, type TimedObservation } from './judge.ts'
 import type { FleetObservation, KillPlan } from './plan.ts'
 import { type FleetTimeline, fleetTimelineOf } from './timeline.ts'
 
-export interface FleetDrillContext {
+interface FleetDrillContext {
   injector: Injector
   /** The member's machines, and all their addresses. */
   machines: string[]
@@ -175,4 +176,66 @@ function stopWhenAsked({ signal }: FleetDrillContext, { fleet }: KillPlan): void
     remedy: `Watch it with \`holdfast fleet validate ${fleet} --wait 5m\`.`,
     exitCode: 130,
   })
+}
+
+/** One client for each address of a fleet, and one for the user's URL. */
+interface FleetClients {
+  records(): Pick<FleetSituation, 'clients' | 'probe'>
+  /** Can be called more than once. */
+  stop(): Promise<Pick<Recorded, 'clients' | 'probe'>>
+}
+
+const steadyRequests = 20
+const steadyTimeoutMs = 15_000
+
+/**
+ * Returns once each has had enough answers in a row.
+ * @throws HoldfastError `drill-not-steady`
+ */
+async function startFleetClients(
+  { fleet, before }: KillPlan,
+  { url, atMostMs }: { url: URL | undefined; atMostMs: number },
+  report: Report,
+): Promise<FleetClients> {
+  const found = await Promise.all(
+    before.apps.flatMap(({ name: app, addresses }) =>
+      addresses.map(async ({ address }) => ({ app, address, protocol: await detectProtocol(address) })),
+    ),
+  )
+  for (const { app, address } of found.filter(({ protocol }) => !protocol))
+    warn(
+      report,
+      `${app} is not measured at ${address}: it sends no greeting, and answers neither TLS nor \`GET /\`. Use --probe.`,
+    )
+  // The probe sends five requests a second.
+  const probe = url && (await startProbe(url, Math.ceil(atMostMs / 200)))
+  const running = found.flatMap(({ app, address, protocol }) =>
+    protocol ? { app, address, protocol, client: startAddressClient(address, protocol, atMostMs) } : [],
+  )
+  const clients: FleetClients = {
+    records: () => ({
+      clients: running.map(({ app, client }) => ({ app, records: client.snapshot().records })),
+      probe: probe?.snapshot().records,
+    }),
+    async stop() {
+      const [probed, ...results] = await Promise.all([
+        probe?.stop(),
+        ...running.map(async ({ client, ...about }) => ({ ...about, ...(await client.stop()) })),
+      ])
+      return { clients: results, probe: url && probed && { url: shownUrl(url), ...probed } }
+    },
+  }
+  const unsteady = () => running.find(({ client }) => client.snapshot().inARow < steadyRequests)
+  await until(() => !unsteady(), { timeoutMs: steadyTimeoutMs, everyMs: 100 })
+  const failing = unsteady()
+  if (!failing) return clients
+  await clients.stop()
+  const reason = failing.client.snapshot().records.findLast(({ error }) => error)?.error ?? 'too few answers'
+  throw new HoldfastError(
+    'drill-not-steady',
+    `${failing.app} fails at ${failing.address} even before the fault: ${reason}`,
+    {
+      remedy: `Nothing was changed. Check the application, and \`holdfast fleet validate ${fleet}\`.`,
+    },
+  )
 }

@@ -4,14 +4,13 @@ import type { Service } from '../../../agent/addons/load-balancer/addresses.ts'
 import { busyboxArchive, obtainBusybox } from '../../../assets/busybox.ts'
 import { assetContext } from '../../../assets/resolve.ts'
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
-import { asStep } from '../../../base/events.ts'
+import { asStep, warn } from '../../../base/events.ts'
 import { retry } from '../../../base/until.ts'
 import { hasOnlyLegacyMasters } from '../../../core/legacy.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../../kube/api/api.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import { loadImage } from '../../../operations/machines/load-image.ts'
-import type { Cluster } from '../../../operations/operation.ts'
-import { type Operation, throwIfStopped } from '../../../operations/operation.ts'
+import { type Cluster, type Operation, throwIfStopped } from '../../../operations/operation.ts'
 import { askApplication } from '../application.ts'
 
 const manifestFile = new URL('../../../../assets/guestbook.yaml', import.meta.url)
@@ -37,7 +36,7 @@ export async function startGuestbook(operation: Operation, cluster: Cluster): Pr
   const { report, stop, home } = operation
   const lacking = await whatIsLacking(cluster)
   if (lacking) {
-    report({ type: 'warning', message: `The demo runs without its application, because ${lacking}.` })
+    warn(report, `The demo runs without its application, because ${lacking}.`)
     return undefined
   }
   const image = await obtainBusybox(await assetContext({ cache: home.cache, report, stop }))

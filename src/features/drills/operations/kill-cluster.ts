@@ -1,13 +1,12 @@
 import { randomInt } from 'node:crypto'
 import { HoldfastError } from '../../../base/errors.ts'
+import { warn } from '../../../base/events.ts'
 import { withOperationLock } from '../../../operations/lock.ts'
-import type { Operation } from '../../../operations/operation.ts'
-import { openCluster } from '../../../operations/operation.ts'
+import { type Operation, openCluster } from '../../../operations/operation.ts'
 import { declaredClusters } from '../../../state/declared.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { drillFormat } from '../../../state/store/marks.ts'
-import type { StateStore } from '../../../state/store/store.ts'
-import { readRecord } from '../../../state/store/store.ts'
+import { readRecord, type StateStore } from '../../../state/store/store.ts'
 import { withFleetLock } from '../../fleet/operations/session.ts'
 import { observeHealth } from '../../fleet/operations/status.ts'
 import { isForeign, readFleet } from '../../fleet/records.ts'
@@ -62,7 +61,7 @@ export async function runKillCluster(
       for (const cluster of new Set([left ?? member, member])) await endLeftDrill(operation.fork({}), cluster)
       const plan = planKill(await readFleet(operation.store, name), await observe(), member, options)
       for (const { name: app, data } of plan.before.apps.filter((one) => plan.separated.includes(one.name)))
-        operation.report({ type: 'warning', message: `${app} leaves ${member} for good, without ${data}` })
+        warn(operation.report, `${app} leaves ${member} for good, without ${data}`)
       const victims = await machinesOf(operation.fork({}), member, options)
       return withDrillRecord(operation, member, killCluster.name, (own) =>
         cutOffMember({ ...victims, ...own, observe, probe: options.probe }, plan, operation.report),

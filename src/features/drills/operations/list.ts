@@ -1,6 +1,5 @@
 import { hasCode, messageOf } from '../../../base/errors.ts'
-import type { Operation } from '../../../operations/operation.ts'
-import { openCluster } from '../../../operations/operation.ts'
+import { type Operation, openCluster } from '../../../operations/operation.ts'
 import { type Drill, drills, killCluster, randomDrill } from '../catalog.ts'
 import type { Choice } from '../choose-victim.ts'
 import type { DrillContext } from '../drill.ts'

@@ -4,7 +4,7 @@ import { linearizableRecipe } from '../../../assets/catalog.ts'
 import { obtain } from '../../../assets/recipe.ts'
 import { assetContext } from '../../../assets/resolve.ts'
 import { InvalidInputError, messageOf } from '../../../base/errors.ts'
-import type { Report } from '../../../base/events.ts'
+import { type Report, warn } from '../../../base/events.ts'
 import { withOperationLock } from '../../../operations/lock.ts'
 import { type Operation, openCluster, throwIfStopped } from '../../../operations/operation.ts'
 import { drillNames, drills, killCluster, randomDrill } from '../catalog.ts'
@@ -37,7 +37,7 @@ export interface DrillOptions extends Pick<DrillRequest, 'on' | 'forMs' | 'waits
 }
 
 /** How a drill is shown while it runs. */
-export interface DrillView {
+interface DrillView {
   watch(moment: DrillMoment): void
   report: Report
 }
@@ -103,10 +103,7 @@ async function consistencyOf(
     (error: unknown) => {
       throwIfStopped(operation, cluster)
       const why = messageOf(error).split('\n')[0]
-      report({
-        type: 'warning',
-        message: `Linearizability is not checked, because Go could not build porcupine: ${why}`,
-      })
+      warn(report, `Linearizability is not checked, because Go could not build porcupine: ${why}`)
       return undefined
     },
   )

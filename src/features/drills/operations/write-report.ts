@@ -1,6 +1,7 @@
 import { chown } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { messageOf } from '../../../base/errors.ts'
+import { warn } from '../../../base/events.ts'
 import { makeFolder, writeDurably } from '../../../base/system/files.ts'
 import { listEvents } from '../../../operations/events/events.ts'
 import type { Operation } from '../../../operations/operation.ts'
@@ -47,7 +48,7 @@ export async function writeReportFiles<
     if (owner) for (const path of [...made, files.html, files.json]) await chown(path, owner.uid, owner.gid)
     return { ...report, files }
   } catch (error) {
-    operation.report({ type: 'warning', message: `The report was not written: ${messageOf(error)}` })
+    warn(operation.report, `The report was not written: ${messageOf(error)}`)
     return report
   }
 }

@@ -1,7 +1,6 @@
 import { awsClient } from '../../../base/aws/client.ts'
 import { operatorAws } from '../../../base/aws/operator.ts'
-import { InvalidInputError } from '../../../base/errors.ts'
-import { error } from '../../../base/problems.ts'
+import { error, InvalidInputError } from '../../../base/errors.ts'
 import { type Alias, changeAliases, recordsBelow, regionOfBalancer } from '../../../clouds/aws/aliases.ts'
 import { type AwsApi, awsApi } from '../../../clouds/aws/api.ts'
 import { type HostedZone, hostedZones } from '../../../clouds/aws/hosted-zone.ts'

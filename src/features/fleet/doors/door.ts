@@ -25,7 +25,7 @@ export interface FrontDoor {
   set(session: Session, fleet: DeclaredFleet): Promise<void>
 }
 
-export interface DoorState {
+interface DoorState {
   /** False while a member that answers has no address for a Service. */
   isComplete: boolean
   /** `set` would change nothing. */

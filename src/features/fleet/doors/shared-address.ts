@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
+import { error, warning } from '../../../base/errors.ts'
+import { warn } from '../../../base/events.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { structFormat } from '../../../base/format.ts'
-import { error, warning } from '../../../base/problems.ts'
 import { listOf, objectWith, optional, string, struct } from '../../../base/shape.ts'
 import { remoteSoftware } from '../../../clouds/software.ts'
 import { connectTo } from '../../../clouds/ssh.ts'
@@ -160,7 +161,7 @@ export const sharedAddressDoor: FrontDoor = {
     for (const { ssh, observed } of leaving) {
       const message = `${ssh.name} does not answer, and may claim ${door.address} if it returns. Then run \`systemctl disable --now ${doorUnits.join(' ')}\` there.`
       if (observed) await stopDoor(ssh)
-      else report({ type: 'warning', message })
+      else warn(report, message)
     }
     if (doors.length === 0) await store.delete(key)
     else await store.put(key, recordFormat.write({ keepers: asRecorded([...staying, ...away]), doors }))

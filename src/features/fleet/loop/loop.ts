@@ -22,7 +22,7 @@ import {
 } from '../member-access.ts'
 import { type Probe, startProbe, watchOutages } from './probes.ts'
 
-export interface LoopOptions {
+interface LoopOptions {
   fleet: string
   downAfterMs: number
   /** Until the front door uses a new copy. Default 3,000. */

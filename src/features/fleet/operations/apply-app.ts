@@ -1,8 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { kubernetes } from '../../../base/constants.ts'
-import { InvalidInputError, type Problem } from '../../../base/errors.ts'
-import { withoutRepeats } from '../../../base/problems.ts'
+import { InvalidInputError, type Problem, withoutRepeats } from '../../../base/errors.ts'
 import { HelmError, helmBinary, renderChart } from '../../../operations/charts/helm.ts'
 import { throwOnProblems } from '../../../operations/cluster/create.ts'
 import type { Operation } from '../../../operations/operation.ts'
@@ -19,7 +18,7 @@ import { changeDeclaredFleet, type FleetPlan } from './change.ts'
 import { frontDoorOf } from './front-door.ts'
 import type { Session } from './session.ts'
 
-export interface GivenApp {
+interface GivenApp {
   name: string
   sources: readonly Source[]
   /** `words` name the chart for Helm. */

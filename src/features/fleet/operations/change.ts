@@ -1,6 +1,5 @@
-import type { Problem } from '../../../base/errors.ts'
+import { error, type Problem } from '../../../base/errors.ts'
 import { asStep } from '../../../base/events.ts'
-import { error } from '../../../base/problems.ts'
 import { throwOnProblems } from '../../../operations/cluster/create.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { tryReadDeclared } from '../../../state/declared.ts'
@@ -23,7 +22,7 @@ export interface FleetPlan {
   problems: Problem[]
 }
 
-export interface FleetChange {
+interface FleetChange {
   /** @param former undefined for a new fleet */
   change(former: DeclaredFleet | undefined): Promise<DeclaredFleet>
   /** Finds the problems that need the running clusters. */

@@ -1,5 +1,5 @@
 import { HoldfastError, InvalidInputError } from '../../../base/errors.ts'
-import { asStep, type Progress } from '../../../base/events.ts'
+import { asStep, type Progress, warn } from '../../../base/events.ts'
 import { dataLoss, describeLoss } from '../../../core/plan/data-loss.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { andList } from '../../../spec/nearest.ts'
@@ -124,10 +124,10 @@ export function deleteFleet(operation: Operation, name: string): Promise<void> {
       }
       await closeFrontDoor(session, fleet)
       for (const cluster of session.silent.keys())
-        report({
-          type: 'warning',
-          message: `${cluster} does not answer, so it keeps what it has of the fleet. docs/fleets.md lists that.`,
-        })
+        warn(
+          report,
+          `${cluster} does not answer, so it keeps what it has of the fleet. docs/fleets.md lists that.`,
+        )
     })
     await closeNetwork(operation, fleet)
     const last = keys.fleetSpec(name)

@@ -1,7 +1,6 @@
-import { messageOf, type Problem } from '../../../base/errors.ts'
-import type { Progress } from '../../../base/events.ts'
+import { messageOf, type Problem, warning } from '../../../base/errors.ts'
+import { type Progress, warn } from '../../../base/events.ts'
 import { rethrowTooNew } from '../../../base/format.ts'
-import { warning } from '../../../base/problems.ts'
 import { until } from '../../../base/until.ts'
 import { KubeApiError } from '../../../kube/api/api.ts'
 import { doorKindOf } from '../addresses.ts'
@@ -36,7 +35,7 @@ export async function setFrontDoor(
   }
   if (!(await until(hasAll, { timeoutMs: addressWaitMs, everyMs: 500 }))) {
     const message = `A member has no address for a Service yet. See \`holdfast fleet validate ${fleet.name}\`.`
-    report({ type: 'warning', message })
+    warn(report, message)
   }
   await frontDoorOf(fleet).set(session, fleet)
 }

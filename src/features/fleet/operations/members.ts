@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { HoldfastError, InvalidInputError } from '../../../base/errors.ts'
-import { error } from '../../../base/problems.ts'
+import { error, HoldfastError, InvalidInputError } from '../../../base/errors.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Consent } from '../pins.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { error, warning } from '../../../base/problems.ts'
+import { error, type Problem, warning } from '../../../base/errors.ts'
 import { type AppLocations, type Consent, pinApps } from '../pins.ts'
 import type { DeclaredFleet, Fleet } from '../records.ts'
 import type { Turn } from './record.ts'

@@ -1,9 +1,7 @@
-import type { RecordOf } from '../../../base/format.ts'
-import { structFormat } from '../../../base/format.ts'
+import { type RecordOf, structFormat } from '../../../base/format.ts'
 import { boolean, string } from '../../../base/shape.ts'
 import { keys } from '../../../state/store/keys.ts'
-import type { StateStore } from '../../../state/store/store.ts'
-import { readRecord } from '../../../state/store/store.ts'
+import { readRecord, type StateStore } from '../../../state/store/store.ts'
 
 /** One cluster's part of a fleet's upgrade. It is stored from before its first step until after its last. */
 export type Turn = RecordOf<typeof turnFormat>

@@ -1,7 +1,6 @@
-import { HoldfastError, InvalidInputError, messageOf, type Problem } from '../../../base/errors.ts'
+import { error, HoldfastError, InvalidInputError, messageOf, type Problem } from '../../../base/errors.ts'
 import { asStep } from '../../../base/events.ts'
 import { rethrowTooNew } from '../../../base/format.ts'
-import { error } from '../../../base/problems.ts'
 import type { PlanStep } from '../../../core/steps.ts'
 import { planCluster } from '../../../operations/cluster/plan.ts'
 import { fetchAssets } from '../../../operations/cluster/prepare.ts'
@@ -29,7 +28,7 @@ import {
 import { readTurn, writeTurn } from './record.ts'
 import { type TurnOptions, takeTurn } from './turn.ts'
 
-export interface FleetUpgradeOptions extends TurnOptions {
+interface FleetUpgradeOptions extends TurnOptions {
   /** Also if clients use APIs that the new version removes. */
   force: boolean
   /** Otherwise the upgrade is only planned, and nothing is stored. */

@@ -10,13 +10,13 @@ import type { FleetStatus, FleetSummary, Known } from '../status/status.ts'
 import { cachingStore } from './caching-store.ts'
 import { poll } from './poll.ts'
 
-export interface DeclaredFleets {
+interface DeclaredFleets {
   fleets: ReadonlyMap<string, Known<DeclaredFleet>>
   /** The clusters that have a view of their own. */
   clusters: ReadonlySet<string>
 }
 
-export interface FleetWatch {
+interface FleetWatch {
   summary(): FleetSummary
   status(): FleetStatus
   /** Observes the fleet again, after a change. */

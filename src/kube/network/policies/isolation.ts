@@ -4,7 +4,7 @@ import { matches } from '../../api/label-selector.ts'
 import { type NetworkPolicy, type Peer, type Pod, type PolicyPort, typesOf } from './objects.ts'
 import { allAddresses, allPorts, contains, type Ranges, subtract, union } from './ranges.ts'
 
-export interface PolicyObjects {
+interface PolicyObjects {
   policies: readonly NetworkPolicy[]
   namespaces: readonly KubeObject[]
   pods: readonly Pod[]
