@@ -86,7 +86,7 @@ export async function resumeAgents({ cloud, masters }: Seats): Promise<void> {
  * The master that prepares the new data. Data on a machine is rebuilt there. A backup goes to the first of the oldest masters.
  * @param holder the machine that has the data, unless it is a backup
  */
-export function preparingMaster({ seats, masters }: Seats, holder?: string): Machine | undefined {
+function preparingMaster({ seats, masters }: Seats, holder?: string): Machine | undefined {
   const bySeat = seats.toSorted((one, other) => one.seat.localeCompare(other.seat))
   const seated = bySeat.flatMap(({ machine }) => masters.filter(({ id }) => id === machine))
   return holder === undefined ? oldestFirst(seated)[0] : seated.find(({ id }) => id === holder)
