@@ -188,7 +188,8 @@ END`,
         const { out } = await holdfast(['validate', 'cluster', clusterName])
         expect(out).toMatch(/etcd main.* answers, but serves no linearizable read/)
       })
-      await eventually('it is ended', 60_000, async () => {
+      // On a busy host, one answer that times out makes the agent count its 30 s again.
+      await eventually('it is ended', 120_000, async () => {
         expect(await said()).toMatch(/etcd main: restart: the others have a quorum, but for 3\d s/)
         expect(await etcd()).not.toContain(before)
       })
