@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, messageOf } from '../base/errors.ts'
+import { hasCode, messageOf } from '../base/errors.ts'
 import { criSocket, kubeletFlags } from '../kube/config/kubeadm-config.ts'
 import { keys } from '../state/store/keys.ts'
 import { trustAuthorities } from './certificates/authorities.ts'
@@ -15,8 +15,7 @@ import { drainSelf } from './node/drain-self.ts'
 import { leaveInTime } from './node/leave.ts'
 import { ownApi } from './node/own-api.ts'
 import { keepOwnNode } from './node/own-node.ts'
-import { declaredNode, keepRegistered } from './node/registration.ts'
-import { rejoinWhenExpired } from './node/rejoin.ts'
+import { declaredNode, keepRegistered, rejoinWhenExpired } from './node/registration.ts'
 
 const joinConfig = '/etc/holdfast/kubeadm-join.yaml'
 const discoveryFile = '/etc/holdfast/discovery.conf'
@@ -40,7 +39,7 @@ export async function runWorker(context: AgentContext): Promise<void> {
     } catch (error) {
       context.reportWaiting('join', messageOf(error))
       // Polling for a token is cheap; running kubeadm is not.
-      const lacksToken = error instanceof HoldfastError && error.code === 'join-token-missing'
+      const lacksToken = hasCode(error, 'join-token-missing')
       pauseMs = lacksToken ? retryMs : Math.min(2 * pauseMs, longestPauseMs)
       await sleep(pauseMs)
     }

@@ -3,7 +3,7 @@ import { HoldfastError } from '../base/errors.ts'
 import { failedToStart, runProcess } from '../base/exec/run.ts'
 import { withoutPasswords } from '../base/system/proxy.ts'
 
-export interface CommandOptions {
+interface CommandOptions {
   cwd?: string
   /** Replaces environment variables of the same name; undefined removes one. */
   env?: NodeJS.ProcessEnv
@@ -19,7 +19,7 @@ export interface CommandOptions {
   /** The program continues when this process ends. For work that must not stop halfway. */
   outlives?: boolean
   /** Stops the program and its children. */
-  stop?: AbortSignal | undefined
+  stop?: AbortSignal
   /** How long a stopped program may take to clean up before it is killed. Default 5,000. */
   killAfterMs?: number
   /** Called with each line of standard output and standard error. */
@@ -77,7 +77,7 @@ export async function runCommand(
   const remedy = remedyFor(message, options)
   throw new HoldfastError(missing ? 'asset-command-missing' : 'asset-command-failed', message, {
     cause: result,
-    ...(remedy ? { remedy } : {}),
+    remedy,
   })
 }
 

@@ -2,8 +2,8 @@ import { existsSync } from 'node:fs'
 import { access, constants, mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, isAbsolute, join } from 'node:path'
-import { HoldfastError } from '../base/errors.ts'
-import { asStep, type Report } from '../base/events.ts'
+import { HoldfastError, succeeds } from '../base/errors.ts'
+import { asStep, type Progress, type Report, warn } from '../base/events.ts'
 import { hostLockFile, withHostLock } from '../base/system/host-lock.ts'
 import { runCommand } from './command.ts'
 import { debianEnvironment } from './debian/sources.ts'
@@ -59,7 +59,6 @@ const installTimeoutMs = 900_000
 /** Longer than another process needs to update the lists and install the packages. */
 const lockTimeoutMs = 3_600_000
 
-/** Returns the entries that are missing on this host. */
 export async function missingPackages(
   wanted: readonly HostPackage[] = hostPackages,
   env: NodeJS.ProcessEnv = process.env,
@@ -72,25 +71,17 @@ export async function missingPackages(
 async function isThere(tool: string, dirs: readonly string[]): Promise<boolean> {
   const candidates = isAbsolute(tool) ? [tool] : dirs.map((dir) => join(dir, tool))
   const mode = isAbsolute(tool) ? constants.R_OK : constants.X_OK
-  const found = await Promise.all(
-    candidates.map((file) =>
-      access(file, mode).then(
-        () => true,
-        () => false,
-      ),
-    ),
-  )
+  const found = await Promise.all(candidates.map((file) => succeeds(access(file, mode))))
   return found.includes(true)
 }
 
-/** Whether apt manages this host's packages. */
 export const hasApt = async (env: NodeJS.ProcessEnv = process.env): Promise<boolean> =>
   isDebianLike && (await missingPackages([{ tool: 'apt-get', package: 'apt', reason: '' }], env)).length === 0
 
-export interface InstallOptions {
+interface InstallOptions {
   readonly report: Report
   /** Stops before the next step starts. */
-  readonly stop?: AbortSignal | undefined
+  readonly stop?: AbortSignal
   readonly wanted?: readonly HostPackage[]
   readonly env?: NodeJS.ProcessEnv
   readonly lock?: string
@@ -134,7 +125,7 @@ async function installWithApt(
   packages: readonly string[],
   report: Report,
   env: NodeJS.ProcessEnv,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<void> {
   // On Ubuntu, needrestart would restart the host's services without asking.
   const quiet = { ...debianEnvironment(env), DEBIAN_FRONTEND: 'noninteractive', NEEDRESTART_SUSPEND: '1' }
@@ -142,7 +133,7 @@ async function installWithApt(
   progress('reading the package lists')
   // Another repository's broken list must not prevent the installation of packages that are available.
   await runCommand('apt-get', ['update', ...lockWait], { env: quiet, timeoutMs: updateTimeoutMs }).catch(
-    (error: Error) => report({ type: 'warning', message: error.message }),
+    (error: Error) => warn(report, error.message),
   )
   // An upgrade keeps configuration files that the user has changed.
   const keep = ['-o', 'Dpkg::Options::=--force-confold', '--no-remove']
@@ -174,8 +165,7 @@ async function announceSideEffects(
     const message = `${what} would remove ${removed.join(', ')}. No package was changed.`
     throw new HoldfastError('host-packages-missing', message, { remedy })
   }
-  if (upgraded.length > 0)
-    report({ type: 'warning', message: `${what} also upgrades ${upgraded.join(', ')} on this host.` })
+  if (upgraded.length > 0) warn(report, `${what} also upgrades ${upgraded.join(', ')} on this host.`)
 }
 
 const installYourself = (packages: readonly string[]): string =>
@@ -189,7 +179,7 @@ async function install(
   packages: readonly string[],
   words: readonly string[],
   env: NodeJS.ProcessEnv,
-  progress: (detail: string) => void,
+  progress: Progress,
 ): Promise<void> {
   progress('installing')
   const folder = await mkdtemp(join(tmpdir(), 'holdfast-apt-'))

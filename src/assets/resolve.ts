@@ -1,6 +1,6 @@
 import { join } from 'node:path'
-import { HoldfastError, messageOf } from '../base/errors.ts'
-import { type Report, withoutRepeats } from '../base/events.ts'
+import { hasCode, messageOf } from '../base/errors.ts'
+import { type Report, warn, withoutRepeats } from '../base/events.ts'
 import { type Architecture, architecture } from './architecture.ts'
 import { buildEstimate } from './build-estimate.ts'
 import { type Asset, readAsset } from './cache.ts'
@@ -72,7 +72,7 @@ export async function resolveAssets(options: Omit<AssetOptions, 'architecture'>)
   const days = await rootOutdatedDays(root.dir)
   if (days !== undefined) {
     const message = `The Debian packages of the machines are ${days} days old and lack security updates. Run \`holdfast assets fetch\`: machines created after that get the updates.`
-    options.report({ type: 'warning', message })
+    warn(options.report, message)
   }
   return {
     ...foldersOf(made),
@@ -158,7 +158,7 @@ export async function assetContext(
     stop,
     env,
     verify,
-    ...(bundle ? { bundle } : {}),
+    bundle,
     sites: async (needed) => {
       // Most clusters have no charts, so Helm's site is not among those that are tried together.
       if (needed === 'helm')
@@ -227,8 +227,8 @@ async function obtainIfBuilt(
     return await obtain(recipe, context)
   } catch (error) {
     const unbuilt = ['asset-command-missing', 'asset-command-failed']
-    if (!(error instanceof HoldfastError) || !unbuilt.includes(error.code)) throw error
-    context.report({ type: 'warning', message: `${otherwise}: ${messageOf(error)}` })
+    if (!hasCode(error, ...unbuilt)) throw error
+    warn(context.report, `${otherwise}: ${messageOf(error)}`)
     return undefined
   }
 }

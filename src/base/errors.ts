@@ -1,5 +1,5 @@
 /** The details of every Holdfast error, so that the command line can print them all the same way. */
-export interface ErrorDetails {
+interface ErrorDetails {
   /** What the user can do next, as a full sentence. */
   remedy?: string
   cause?: unknown
@@ -44,18 +44,56 @@ export interface Problem {
   column?: number
 }
 
+export const error = (path: string, message: string, remedy?: string): Problem => ({
+  severity: 'error',
+  path,
+  message,
+  ...(remedy === undefined ? {} : { remedy }),
+})
+
+/** A problem that keeps a declaration from being deployed, but not from being stored. */
+export const blocker = (...given: Parameters<typeof error>): Problem => ({
+  ...error(...given),
+  blocks: 'update',
+})
+
+export const warning = (...given: Parameters<typeof error>): Problem => ({
+  ...error(...given),
+  severity: 'warning',
+})
+
+/** Keeps the first problem with each message. */
+export const withoutRepeats = (problems: readonly Problem[]): Problem[] =>
+  problems.filter((one, index) => problems.findIndex(({ message }) => message === one.message) === index)
+
 /** All problems of one input together. Nothing was changed when this is thrown. */
 export class InvalidInputError extends HoldfastError {
   readonly problems: Problem[]
 
   constructor(message: string, problems: Problem[], remedy?: string) {
-    super('invalid-input', message, { exitCode: 2, ...(remedy ? { remedy } : {}) })
+    super('invalid-input', message, { exitCode: 2, remedy })
     this.problems = problems
   }
 }
 
 export const isErrno = (error: unknown, ...codes: string[]): boolean =>
   error instanceof Error && 'code' in error && codes.includes(String(error.code))
+
+export const hasCode = (error: unknown, ...codes: string[]): error is HoldfastError =>
+  error instanceof HoldfastError && codes.includes(error.code)
+
+export const succeeds = (work: Promise<unknown>): Promise<boolean> =>
+  work.then(
+    () => true,
+    () => false,
+  )
+
+/** For `catch`: these errors become `undefined`, and all others are thrown again. */
+export const ignoreErrno =
+  (...codes: string[]) =>
+  (error: unknown): undefined => {
+    if (!isErrno(error, ...codes)) throw error
+  }
 
 /** The message of anything that was thrown. */
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error))

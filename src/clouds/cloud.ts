@@ -1,6 +1,5 @@
 import type { MachineAssets } from '../assets/machine-assets.ts'
-import type { Problem } from '../base/errors.ts'
-import { HoldfastError } from '../base/errors.ts'
+import { HoldfastError, type Problem } from '../base/errors.ts'
 import type { Report } from '../base/events.ts'
 import type { Host } from '../base/exec/host.ts'
 import type { Home } from '../base/system/home.ts'
@@ -21,7 +20,7 @@ export interface OperatorContext {
   readonly stop: AbortSignal
   /** Trust SSH hosts that are connected to for the first time. */
   readonly acceptNewHostKeys: boolean
-  readonly probes?: Probes | undefined
+  readonly probes?: Probes
 }
 
 /** Facts about this computer that tests can replace. A cloud may add more. */
@@ -66,7 +65,7 @@ export interface FaultSupport {
   storeFolder: string | undefined
 }
 
-export interface MachineLimits {
+interface MachineLimits {
   /** How many machines can get a large file at the same time. */
   transfersAtOnce: number
   /** How long a killed machine or its successor may take to run. */

@@ -80,7 +80,7 @@ export type NodeStep = StepDescription & {
 }
 
 /** Removes the members of one seat from both etcd clusters. */
-export type EtcdStep = StepDescription & {
+type EtcdStep = StepDescription & {
   action: 'remove-member'
   seat: string
   group: string
@@ -112,7 +112,7 @@ export const isCloudStep = (step: PlanStep): step is CloudStep =>
   )
 
 /** What a step can do on existing hosts. */
-export type HostsAction =
+type HostsAction =
   | 'install-programs'
   | 'found-cluster'
   | 'join-hosts'
@@ -144,8 +144,8 @@ export type HostsAction =
 /** How a command drains nodes. */
 export interface DrainSettings {
   /** Ends machines without draining them, and without waiting for Kubernetes. */
-  cloudOnly?: boolean | undefined
+  cloudOnly?: boolean
   /** For each node. */
-  timeoutMs?: number | undefined
-  stop?: AbortSignal | undefined
+  timeoutMs?: number
+  stop?: AbortSignal
 }

@@ -25,10 +25,10 @@ export interface Wanted {
   /** An earlier release set this cluster up, and left CoreDNS, kube-proxy and access rules without any mark. */
   adopts: boolean
   /** An object that exists is left as it is. */
-  createsOnly?: boolean | undefined
+  createsOnly?: boolean
 }
 
-export type ObjectStep = { do: 'nothing' | 'delete' } | { do: 'create' | 'replace'; object: Found }
+type ObjectStep = { do: 'nothing' | 'delete' } | { do: 'create' | 'replace'; object: Found }
 
 export function decideObject(wanted: Wanted, found: Found | undefined): ObjectStep {
   if (!wanted.isOn) return { do: found && mayDelete(wanted, found) ? 'delete' : 'nothing' }

@@ -17,11 +17,11 @@ export interface AwsClientOptions {
   /** Sends no signature, as a browser would. */
   anonymous?: boolean
   /** An AWS-compatible endpoint, such as `http://127.0.0.1:5000`. Default: AWS itself. */
-  endpoint?: string | undefined
+  endpoint?: string
   /** How long to retry while AWS is busy or unavailable. Default 10 s. */
   retryMs?: number
   /** How long to retry while AWS throttles requests, if that is longer than `retryMs`. */
-  throttledMs?: number | undefined
+  throttledMs?: number
   /** For one attempt. Default 5 s. */
   timeoutMs?: number
 }
@@ -115,7 +115,6 @@ export function awsClient(options: AwsClientOptions): AwsClient {
   }
 }
 
-/** The code and message of an error response. */
 export function awsError(text: string): { code: string; message: string } {
   const json = text.startsWith('{') ? parseJson(text) : undefined
   if (isObject(json) && typeof json.__type === 'string')

@@ -48,7 +48,7 @@ export async function sha256OfStream(chunks: AsyncIterable<Uint8Array>): Promise
   return hash.digest('hex')
 }
 
-export interface LocalCommand {
+interface LocalCommand {
   /** The host's name in errors. */
   host: string
   argv: readonly string[]
@@ -98,6 +98,6 @@ function failed(
     command: redact(shown.map((word) => (word.includes('\n') ? '…' : word)).join(' ')),
     exitStatus,
     stderr: redact(stderr),
-    ...(reason ? { reason } : {}),
+    reason,
   })
 }

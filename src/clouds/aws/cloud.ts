@@ -3,8 +3,7 @@ import { parseBucketUrl } from '../../base/aws/bucket.ts'
 import { awsClient } from '../../base/aws/client.ts'
 import { operatorAws } from '../../base/aws/operator.ts'
 import type { Credentials } from '../../base/aws/sign.ts'
-import { HoldfastError, type Problem } from '../../base/errors.ts'
-import { blocker } from '../../base/problems.ts'
+import { blocker, HoldfastError, type Problem, warning } from '../../base/errors.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { regionIn } from '../../spec/aws-zones.ts'
@@ -40,18 +39,18 @@ import { deleteStack, type StackWork, stackStatus } from './stack-api.ts'
 import { foldDeletion, foldSteps } from './steps.ts'
 import { type Owner, ownerOf } from './tags.ts'
 
-export interface AwsCloudOptions {
+interface AwsCloudOptions {
   home: Pick<Home, 'dir'>
   /** Where the state store is. Machines need one in S3, so without it nothing is on AWS yet. */
   storeUrl: string
   /** Called before each request. */
   credentials: () => Promise<Credentials>
   /** An AWS-compatible endpoint. Default: AWS itself. */
-  endpoint?: string | undefined
+  endpoint?: string
   /** How long to retry while AWS is busy. */
-  throttledMs?: number | undefined
+  throttledMs?: number
   /** Where to ask for the bucket first. It must be in the bucket's partition. */
-  region?: string | undefined
+  region?: string
   declared(cluster: string): Promise<Declaration | undefined>
   programs: MachinePrograms
   serviceAccountKeys: ServiceAccountKeys
@@ -255,7 +254,7 @@ const foreignStack = ({ cluster }: Declaration): Problem[] => {
   const { stack } = cluster.spec.aws ?? {}
   if (!stack) return []
   const message = `the stack ${stack} is only changed with \`cdk deploy\``
-  return [{ severity: 'warning', path: 'cluster.spec.aws.stack', message }]
+  return [warning('cluster.spec.aws.stack', message)]
 }
 
 /** The CDK is too large to install for every user. */

@@ -1,5 +1,4 @@
-import { HoldfastError, type Problem } from '../../base/errors.ts'
-import { blocker } from '../../base/problems.ts'
+import { blocker, hasCode, type Problem } from '../../base/errors.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { PlanStep } from '../../core/steps.ts'
 import { discoveryOf, tokenIssuerOf } from '../../spec/service-accounts.ts'
@@ -130,7 +129,7 @@ async function stackSteps(
 }
 
 function unlessSubnetMissing(error: unknown): undefined {
-  if (error instanceof HoldfastError && error.code === 'aws-subnet-missing') return undefined
+  if (hasCode(error, 'aws-subnet-missing')) return undefined
   throw error
 }
 

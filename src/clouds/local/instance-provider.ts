@@ -16,7 +16,7 @@ import {
 import { CloudUnavailableError, call } from './api/wire.ts'
 import { identityFormat } from './records/formats.ts'
 
-export interface LocalInstanceProviderOptions {
+interface LocalInstanceProviderOptions {
   /** Default `/etc/holdfast/identity.json`. */
   identityFile?: string
   /** Default `/opt/holdfast/cloud/cloud.sock`. The socket is the machine's identity. */
@@ -111,8 +111,7 @@ function remoteStore(location: string, ask: Ask): StateStore {
     location,
     get: async (key) => (await guarded<{ stored: Stored | null }>('GET', at(key))).stored ?? undefined,
     put: async (key, value, condition?: PutCondition) =>
-      (await guarded<{ revision: number }>('PUT', at(key), { value, ...(condition ? { condition } : {}) }))
-        .revision,
+      (await guarded<{ revision: number }>('PUT', at(key), { value, condition })).revision,
     delete: async (key, condition) => {
       await guarded('DELETE', at(key), condition ? { condition } : {})
     },

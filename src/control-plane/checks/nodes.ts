@@ -2,8 +2,7 @@ import { lacksNetwork } from '../../agent/node/node-conditions.ts'
 import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { controlPlaneTaint, mastersKeepPodsAway } from '../../kube/api/master-taint.ts'
-import type { Node } from '../../kube/api/objects.ts'
-import { condition, isTrue } from '../../kube/api/objects.ts'
+import { condition, isTrue, type Node } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { Role } from '../../spec/types.ts'
 import { describeWaiting } from '../../state/store/heartbeats.ts'
@@ -126,7 +125,7 @@ function tooFew(context: CheckContext, role: Role, machines: number): string[] {
   return machines < wanted ? [`${machines} of ${wanted} machines exist`] : []
 }
 
-const wantedMachines = (context: CheckContext, role: Role): number =>
+export const wantedMachines = (context: CheckContext, role: Role): number =>
   context.declaration.groups
     .filter(({ spec }) => spec.role === role)
     .reduce((sum, { spec }) => sum + spec.size, 0)

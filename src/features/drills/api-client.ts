@@ -25,7 +25,7 @@ export interface ApiTarget {
   proxy?: string
 }
 
-export type KubeconfigSource = ({ path: string } | { content: string }) & { proxy?: string | undefined }
+export type KubeconfigSource = ({ path: string } | { content: string }) & { proxy?: string }
 
 /**
  * @param context used instead of the current one
@@ -55,7 +55,7 @@ export interface HttpAnswer {
   cut?: string
 }
 
-export interface HttpCall {
+interface HttpCall {
   method: 'GET' | 'POST' | 'PUT' | 'DELETE'
   path: string
   body?: unknown

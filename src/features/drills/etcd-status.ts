@@ -29,7 +29,7 @@ export interface EtcdStatus {
 }
 
 /** Asks the given machines about both etcd clusters. A cluster without any answer is left out. */
-export type EtcdProbe = (machines: readonly Machine[]) => Promise<Partial<Record<EtcdName, EtcdStatus>>>
+type EtcdProbe = (machines: readonly Machine[]) => Promise<Partial<Record<EtcdName, EtcdStatus>>>
 
 /** Asks each machine at its own address, so that a dead member hides no other. */
 export function etcdProbe(identity: EtcdIdentity & Pick<EtcdConnection, 'proxy'>): EtcdProbe {
@@ -83,11 +83,11 @@ async function combine(answers: readonly Answer[]): Promise<EtcdStatus | undefin
         const isCutOff = leader !== undefined && own !== undefined && !isMember(own.status.leaderId)
         return { id, name, voter: !isLearner, ...reported, ...(isCutOff ? { isCutOff } : {}) }
       }),
-      ...(leader ? { leaderMachine: leader.machine } : {}),
+      leaderMachine: leader?.machine,
       ...(!leader && answers.some(({ status }) => isMember(status.leaderId))
         ? { hasSilentLeader: true }
         : {}),
-      ...(alarm ? { alarm } : {}),
+      alarm,
       highestIndex: Math.max(...answers.map(({ status }) => status.raftIndex)),
     }
   }

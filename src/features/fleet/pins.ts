@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { error, warning } from '../../base/problems.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { dataLoss, describeLoss, isSameObject, type Loss } from '../../core/plan/data-loss.ts'
 import type { NamedObject, OwnedClaim, Unknown } from '../../core/stored-data.ts'
 import { andList } from '../../spec/nearest.ts'
@@ -13,9 +12,9 @@ import type { App, DeclaredFleet } from './records.ts'
 /** What the user has accepted. */
 export interface Consent {
   /** An application may go on without data, which stays where it is. */
-  leaveDataBehind?: boolean | undefined
+  leaveDataBehind?: boolean
   /** Objects may be deleted although data goes with them. */
-  deleteData?: boolean | undefined
+  deleteData?: boolean
 }
 
 export interface AppLocations {

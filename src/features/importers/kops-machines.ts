@@ -4,8 +4,7 @@ import type { BootScript, FileSpec } from '../../spec/settings/types.ts'
 import type { Role } from '../../spec/types.ts'
 import { words } from './common.ts'
 import type { Files } from './components.ts'
-import { type Context, called } from './context.ts'
-import { type Field, type Given, listOf, mappingOf } from './fields.ts'
+import { type Context, called, type Field, type Given, listOf, mappingOf } from './fields.ts'
 import { joinedFlag, pairsInText } from './flags.ts'
 import { fieldsIn, flagNamed } from './kops-components.ts'
 import { kubeletsOf, roleNamed, roleNameOf } from './kops-groups.ts'
@@ -72,10 +71,7 @@ const entryCalled = (entry: Field, name: string): Field => ({ ...called(entry, n
 const everyRole: Role[] = ['master', 'node']
 
 /** Those that apply to the role of a group. */
-function within<T extends { roles?: Role[] | undefined }>(
-  group: Field,
-  given: readonly Given<T>[] = [],
-): Given<T>[] {
+function within<T extends { roles?: Role[] }>(group: Field, given: readonly Given<T>[] = []): Given<T>[] {
   const role = roleNamed(roleNameOf(group))
   return given.filter(({ value }) => !role || (value.roles?.includes(role) ?? true))
 }

@@ -12,8 +12,7 @@ import {
   versionIn,
   words,
 } from './common.ts'
-import { contextOf } from './context.ts'
-import { type Field, readFields, type TranslateOptions, translated } from './fields.ts'
+import { contextOf, type Field, readFields, type TranslateOptions, translated } from './fields.ts'
 import { kubeadmDefaults, kubeadmGroupSettings, kubeadmSettings, withSettings } from './kubeadm-settings.ts'
 import { type Rules, unusedProblems } from './rules.ts'
 
@@ -69,7 +68,7 @@ export function fromKubeadm(documents: readonly YamlDocument[], options: Transla
       .problem(
         'warning',
         "kubeadm's configuration has no machines, so this is a local cluster with three masters and one worker",
-        'If the cluster is running, take it over with `holdfast adopt` instead.',
+        'If the cluster is running, take it over with `holdfast host adopt` instead.',
       ),
   ]
   const written = root.at('clusterName').text()

@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { error, warning } from '../../base/problems.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { isObject } from '../../base/shape.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { Translation } from '../../spec/parse.ts'
@@ -52,7 +51,7 @@ export function fromKubespray(document: YamlDocument, options: TranslateOptions)
       warning(
         '',
         'only the inventory is read, not group_vars or host_vars',
-        'Check the output of --dry-run. If the cluster is running, use `holdfast adopt` instead.',
+        'Check the output of --dry-run. If the cluster is running, use `holdfast host adopt` instead.',
       ),
       [],
     ],

@@ -34,7 +34,7 @@ export interface WatchEvent<T> {
   object: T
 }
 
-export interface PatchOptions {
+interface PatchOptions {
   /** `apply` is server-side apply. It takes over conflicting fields if `force` is set (default true). */
   type?: 'merge' | 'strategic' | 'json' | 'apply'
   fieldManager?: string
@@ -48,7 +48,7 @@ export interface WatchOptions {
   signal?: AbortSignal
 }
 
-export interface EachOptions {
+interface EachOptions {
   /** Stops after this many objects. */
   most?: number
   signal?: AbortSignal
@@ -137,7 +137,7 @@ export function kubeApi(connection: KubeConnection): KubeApi {
           method: 'GET',
           path: withQuery(path, query),
           ...limits,
-          ...(signal ? { signal } : {}),
+          signal,
         }
         await transport.pieces(request, reader.push)
         const { metadata } = reader.end() as { metadata?: { resourceVersion?: string; continue?: string } }
@@ -178,7 +178,7 @@ export function kubeApi(connection: KubeConnection): KubeApi {
             method: 'GET',
             path: withQuery(path, query),
             timeoutMs: (timeoutSeconds + 10) * 1000,
-            ...(options.signal ? { signal: options.signal } : {}),
+            signal: options.signal,
           },
           (line) => {
             const event = parseObject(line) as { type: string; object: T & { code?: number } }

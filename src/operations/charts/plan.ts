@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto'
-import { messageOf, type Problem } from '../../base/errors.ts'
+import { blocker, messageOf, type Problem, warning } from '../../base/errors.ts'
 import { isTooNew } from '../../base/format.ts'
-import { blocker, warning } from '../../base/problems.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { type ChartsPlan, planReleases } from '../../core/plan/charts.ts'
 import type { ChartStep } from '../../core/steps.ts'
@@ -44,7 +43,7 @@ export async function planCharts(
     endpoint,
     isCreated,
     stepsOnly,
-  }: { endpoint: Inventory['endpoint']; isCreated: boolean; stepsOnly?: boolean | undefined },
+  }: { endpoint: Inventory['endpoint']; isCreated: boolean; stepsOnly?: boolean },
 ): Promise<PlannedCharts> {
   const { resolve, problems } = await readCharts(operation, declaration)
   const wanted = resolve(endpoint).map((one) => one.wanted)

@@ -1,3 +1,4 @@
+import { type Progress, warn } from '../../base/events.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { Health } from '../../core/plan/health.ts'
 import { whyNoDrain } from '../../core/plan/roll.ts'
@@ -28,7 +29,7 @@ import { untilSpare } from './health.ts'
 export interface Subject {
   operation: Operation
   cluster: Cluster
-  drain?: DrainSettings | undefined
+  drain?: DrainSettings
   /** The cluster's health when the step was allowed to begin. */
   lastHealth?: () => Health | undefined
   /** The machines that were broken when the plan was made. */
@@ -36,10 +37,8 @@ export interface Subject {
   /** The whole plan. */
   steps?: readonly PlanStep[]
   storeSettings?: () => Promise<void>
-  actOnChart?: ActOnChart | undefined
+  actOnChart?: ActOnChart
 }
-
-type Progress = (detail: string) => void
 
 const quorumWaitMs = 60_000
 
@@ -87,7 +86,7 @@ async function uncordonNode({ operation, cluster, steps = [] }: Subject, node: s
     // The other steps may remove the reason: a full etcd, or a broken machine that served a webhook.
     if (steps.every(({ action }) => action === 'uncordon-node') || !(error instanceof KubeApiError))
       throw error
-    operation.report({ type: 'warning', message: `${node} stays cordoned: ${error.message}` })
+    warn(operation.report, `${node} stays cordoned: ${error.message}`)
   }
 }
 
@@ -105,8 +104,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
   const { problem, isDown } = health?.machines.find(({ id }) => id === step.machine) ?? {}
   const obstacle = health && whyNoDrain(health)
   if (obstacle === undefined) await drain(at, step.machine, progress)
-  else if (!at.drain?.cloudOnly)
-    operation.report({ type: 'warning', message: `${step.machine} is not drained, because ${obstacle}` })
+  else if (!at.drain?.cloudOnly) warn(operation.report, `${step.machine} is not drained, because ${obstacle}`)
   if (role === 'master') {
     // A drain can take minutes, and other masters may have failed meanwhile.
     await untilSpare(operation, cluster, step.machine, { timeoutMs: quorumWaitMs, progress })

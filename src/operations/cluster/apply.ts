@@ -1,4 +1,5 @@
-import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import { isChartStep } from '../../core/steps.ts'
 import { destinationOf } from '../../spec/backups.ts'
 import { ignoreNewer } from '../../state/backups/backup.ts'
@@ -13,8 +14,7 @@ import { carryOutSteps } from '../carry-out.ts'
 import { refuseLosses } from '../charts/refuse-losses.ts'
 import { journalled } from '../journal.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
-import type { Operation } from '../operation.ts'
-import { clusterOf } from '../operation.ts'
+import { clusterOf, type Operation } from '../operation.ts'
 import { pruneSettings } from '../settings/proven.ts'
 import { actOn } from './act.ts'
 import { throwOnProblems } from './create.ts'
@@ -32,11 +32,11 @@ export interface ApplyOptions
     'replace' | 'former' | 'drain' | 'maxUnavailable' | 'keepsDestination' | 'keepsCharts'
   > {
   /** Removes and upgrades charts even if that deletes data. */
-  deletesData?: boolean | undefined
+  deletesData?: boolean
   /** Ends once every check passes. A plan that replaces machines always waits for them. */
   wait?: boolean
   /** How long a new machine may take until every check passes again. Default 10 minutes. */
-  completeWithinMs?: number | undefined
+  completeWithinMs?: number
 }
 
 export interface Applied extends Plan {
@@ -64,7 +64,7 @@ export async function applyCluster(
       throwOnProblems(plan.problems, `The declaration of ${cluster} has errors`)
       const ofCharts = plan.charts?.losses ?? []
       if (!options.deletesData) refuseLosses(cluster, ofCharts, 'Nothing was changed.')
-      for (const { message } of [...plan.losses, ...ofCharts]) operation.report({ type: 'warning', message })
+      for (const { message } of [...plan.losses, ...ofCharts]) warn(operation.report, message)
       try {
         const mayBeIncomplete = await carryOut(operation, plan, lock, options)
         // Otherwise masters with an older agent could not read Secrets any more.
@@ -96,7 +96,7 @@ async function tryDestination(operation: Operation, { declared: cluster, steps }
   })
   if (backups.some(({ copiedTo }) => copiedTo)) return
   const message = `No backup has reached the destination. Masters of an earlier release copy none: replace them with \`holdfast rolling-update cluster ${cluster.name} --yes\`.`
-  operation.report({ type: 'warning', message })
+  warn(operation.report, message)
 }
 
 /** Returns whether checks may still fail. */
@@ -175,7 +175,7 @@ async function untilComplete(cluster: string, waiting: Promise<unknown>): Promis
   try {
     await waiting
   } catch (error) {
-    if (!(error instanceof HoldfastError) || error.code !== 'checks-not-passed') throw error
+    if (!hasCode(error, 'checks-not-passed')) throw error
     throw new HoldfastError(
       'cluster-incomplete',
       `${cluster} is not complete, so nothing more is changed. ${messageOf(error)}`,

@@ -4,15 +4,13 @@ import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { declaredClusters } from '../../state/declared.ts'
 import { machineNotFound } from '../machines/machines.ts'
-import type { Operation } from '../operation.ts'
-import { openCluster } from '../operation.ts'
+import { type Operation, openCluster } from '../operation.ts'
 
 export interface Targets {
   cloud: Cloud
   agents: MachineAgents
   cluster: string
   masters: Machine[]
-  /** The selected machines. */
   chosen: Machine[]
 }
 
@@ -41,7 +39,7 @@ export async function findTargets(
   if (unknown !== undefined) throw machineNotFound(unknown, names)
   if (!only || fitting.length > 1) {
     throw new HoldfastError('cluster-not-found', `There are several clusters: ${clusters.join(', ')}`, {
-      remedy: 'Name one with --name or in HOLDFAST_CLUSTER.',
+      remedy: 'Name one with --cluster or in HOLDFAST_CLUSTER.',
       exitCode: 2,
     })
   }

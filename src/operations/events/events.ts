@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { warn } from '../../base/events.ts'
 import { within } from '../../base/time-limit.ts'
 import { StoreUnavailableError } from '../../state/store/store.ts'
 import { readJournals } from '../journal.ts'
@@ -17,7 +18,7 @@ const limitMs = 10_000
 export async function listEvents(
   operation: Operation,
   cluster: string,
-  { sinceMs = Number.NEGATIVE_INFINITY }: { sinceMs?: number | undefined } = {},
+  { sinceMs = Number.NEGATIVE_INFINITY }: { sinceMs?: number } = {},
 ): Promise<ClusterEvent[]> {
   const { store } = operation
   const [journals, machines] = await within(
@@ -54,7 +55,7 @@ const everyMs = { fast: 1_000, slow: 5_000 }
 export async function* followEvents(
   operation: Operation,
   cluster: string,
-  options: { sinceMs?: number | undefined },
+  options: { sinceMs?: number },
 ): AsyncGenerator<ClusterEvent[]> {
   const { cloud } = await openCluster(operation, cluster)
   const pauseMs = cloud.limits.isSlow ? everyMs.slow : everyMs.fast
@@ -69,7 +70,7 @@ export async function* followEvents(
       if (news.length > 0) yield news
     } catch (error) {
       if (!(error instanceof StoreUnavailableError)) throw error
-      if (!isStoreDown) operation.report({ type: 'warning', message: `${error.message}. Trying again.` })
+      if (!isStoreDown) warn(operation.report, `${error.message}. Trying again.`)
       isStoreDown = true
     }
     await sleep(pauseMs, undefined, { signal: operation.stop }).catch(() => {})

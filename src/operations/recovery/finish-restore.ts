@@ -1,5 +1,5 @@
-import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { asStep } from '../../base/events.ts'
+import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
+import { asStep, warn } from '../../base/events.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import { retry, untilClear } from '../../base/until.ts'
 import { bindRecordedGroup, readAdministrators, recordBoundGroup } from '../../kube/api/administrators.ts'
@@ -15,8 +15,7 @@ import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../certs/forget-old-keys.ts'
 import { validateCluster } from '../cluster/validate.ts'
-import type { Cluster } from '../operation.ts'
-import { type Operation, throwIfStopped } from '../operation.ts'
+import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 
 const askEveryMs = 200
 const etcdTimeoutMs = 10_000
@@ -34,9 +33,7 @@ export async function finishRestore(
 ): Promise<void> {
   const { report, store } = operation
   const orWarn = (warning: string, action: (api: KubeApi) => Promise<unknown>): Promise<unknown> =>
-    withAdminApi(cluster, action).catch((error: unknown) =>
-      report({ type: 'warning', message: `${warning}. ${messageOf(error)}` }),
-    )
+    withAdminApi(cluster, action).catch((error: unknown) => warn(report, `${warning}. ${messageOf(error)}`))
   // This comes first, because until then the restored data decides which kubeconfigs and authorities work.
   await asStep(report, 'revoked', 'Wait for the API, and keep out what was revoked', () =>
     onceItAnswers(operation, cluster, restored, async (api) => {
@@ -106,8 +103,7 @@ async function keepRevoked(
 }
 
 async function admitNewMachines(operation: Operation, cluster: Cluster, api: KubeApi): Promise<void> {
-  const { cloud } = cluster
-  const unknown = new Set((await cloud.observe(cluster.name)).machines.map(({ id }) => id))
+  const unknown = new Set((await cluster.cloud.observe(cluster.name)).machines.map(({ id }) => id))
   await api.each('/api/v1/nodes', ({ metadata }) => unknown.delete(metadata?.name ?? ''))
   const changed = unknown.size > 0 ? await exemptJoining(api) : []
   if (changed.length === 0) return
@@ -141,8 +137,7 @@ async function onceItAnswers(
       await action(api)
     })
   const waitOptions = { timeoutMs: 2 * timeLimitMs(sizeBytes), everyMs: askEveryMs }
-  const isFinal = (error: unknown): boolean =>
-    operation.stop.aborted || (error instanceof HoldfastError && error.code === 'cluster-incomplete')
+  const isFinal = (error: unknown): boolean => operation.stop.aborted || hasCode(error, 'cluster-incomplete')
   await retry(attempt, waitOptions, isFinal).catch((error: unknown) => {
     throwIfStopped(operation, cluster.name)
     if (isFinal(error)) throw error

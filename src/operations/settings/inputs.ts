@@ -1,8 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { readFile, stat } from 'node:fs/promises'
-import { isErrno, messageOf, type Problem } from '../../base/errors.ts'
+import { blocker, ignoreErrno, messageOf, type Problem } from '../../base/errors.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
-import { blocker } from '../../base/problems.ts'
 import { decodeInput, inputLimits } from '../../spec/input.ts'
 import { type FoundReference, referenceKey, referencesIn } from '../../spec/settings/references.ts'
 import type { Reference } from '../../spec/settings/types.ts'
@@ -25,7 +24,7 @@ export const referencesOf = ({ cluster, groups }: Declaration): FoundReference[]
     referencesIn(spec).map(({ reference, path }) => ({ reference, path: [...root, 'spec', ...path] })),
   )
 
-export interface ReadInputs {
+interface ReadInputs {
   /** The stored ones, and what this computer has for the declaration's references. */
   inputs: Record<string, Input>
   /** Keys of the references whose stored text was used, because this computer does not have it. */
@@ -87,9 +86,7 @@ function withText(inputs: Record<string, Input>, key: string, text: string): Rec
 async function textAt(reference: Reference): Promise<string | undefined> {
   if ('fromEnv' in reference) return process.env[reference.fromEnv] || undefined
   const path = reference.fromFile
-  const found = await stat(path).catch((error: unknown) =>
-    isErrno(error, 'ENOENT', 'ENOTDIR') ? undefined : Promise.reject(error),
-  )
+  const found = await stat(path).catch(ignoreErrno('ENOENT', 'ENOTDIR'))
   if (!found) return undefined
   if (!found.isFile()) throw new Error('it is not a file')
   if (found.size > inputLimits.bytes) throw new Error('it is too large')

@@ -35,7 +35,7 @@ export interface Backup {
   /** Taken on request, so it is never removed automatically. */
   manual: boolean
   /** The retention that the cluster declared. The newest backup's applies, even after the cluster is deleted. */
-  retention?: Retention | undefined
+  retention?: Retention
   /** The stored snapshot. Missing in version 1, whose snapshots are not encrypted. */
   encrypted?: Encrypted
   /** The destination that has a copy. Set only in lists. */
@@ -51,7 +51,6 @@ interface Encrypted {
   secretsKey?: string
 }
 
-/** The names of a backup's files. */
 export function filesOf({ id, encrypted }: Backup): Record<'snapshot' | 'state' | 'record', string> {
   const ending = encrypted ? '.age' : ''
   return { snapshot: `${id}.db${ending}`, state: `${id}.state${ending}`, record: `${id}.json` }

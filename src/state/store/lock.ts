@@ -1,13 +1,11 @@
 import { randomUUID } from 'node:crypto'
-import { jsonFormat } from '../../base/format.ts'
-import { object, optional, string } from '../../base/shape.ts'
+import { structFormat } from '../../base/format.ts'
+import { optional, string } from '../../base/shape.ts'
 import { type StateStore, StoreConflictError } from './store.ts'
 
-const lockFormat = jsonFormat(
-  object<{ holder: string; nonce?: string }>({ holder: string, nonce: optional(string) }),
-)
+const lockFormat = structFormat({ holder: string, nonce: optional(string) })
 
-export interface LockOptions {
+interface LockOptions {
   /** Who wants the lock. Others see this and pass it to `stateOf`. */
   holder: string
   /** A lock that is not renewed for this long may be taken. Everyone who wants this lock uses the same term. */

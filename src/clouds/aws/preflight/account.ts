@@ -1,7 +1,6 @@
 import { partitionOf } from '../../../base/aws/endpoints.ts'
 import { textAt } from '../../../base/aws/xml.ts'
-import { messageOf, type Problem } from '../../../base/errors.ts'
-import { blocker, warning } from '../../../base/problems.ts'
+import { blocker, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import { isObject } from '../../../base/shape.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration } from '../../../spec/types.ts'
@@ -57,7 +56,7 @@ const unchecked =
   (error: unknown): Problem[] => {
     // Accounts from before 2025 have no plan.
     if (error instanceof AwsRefusedError && /NotFound|NoSuchResource/.test(error.reason)) return []
-    return [{ severity: 'warning', path: 'account', message: `${what} was not checked: ${messageOf(error)}` }]
+    return [warning('account', `${what} was not checked: ${messageOf(error)}`)]
   }
 
 async function describeTypes(api: AwsApi, declared: readonly Machines[]): Promise<Map<string, TypeFacts>> {

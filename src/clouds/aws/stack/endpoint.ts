@@ -10,7 +10,7 @@ import { apiRecord } from '../../../spec/aws.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { tags } from '../tags.ts'
 
-export interface EndpointOptions {
+interface EndpointOptions {
   cluster: string
   /** The stack's record in Route 53. */
   record: string | undefined
@@ -69,7 +69,7 @@ export class Endpoint {
 export interface RecordZone {
   isPrivate: boolean
   /** Without it, CloudFormation finds the zone by its name, which fails if two zones have it. */
-  id?: string | undefined
+  id?: string
 }
 
 /**

@@ -29,25 +29,25 @@ import { terminationHook } from '../tags.ts'
 /** If its agent does not answer, a machine is terminated after this time. */
 const leaveWithinSeconds = 90
 
-export interface MachineGroup {
+interface MachineGroup {
   name: string
   region: string
   vpc: IVpc
   subnets: readonly ISubnet[]
   /** Resources that must exist before the first machine starts. */
-  ready?: Construct | undefined
+  ready?: Construct
   least: number
   most: number
   /** The preferred one first. */
   machineTypes: readonly [string, ...string[]]
-  mix?: MixedInstancesPolicy | undefined
-  rootVolumeSizeGib?: number | undefined
-  image?: MachineImage | undefined
+  mix?: MixedInstancesPolicy
+  rootVolumeSizeGib?: number
+  image?: MachineImage
   rawDisks?: readonly { sizeGib: number }[] | undefined
   securityGroups: readonly ISecurityGroup[]
   role?: IRole
   userData?: string
-  keyName?: string | undefined
+  keyName?: string
   hasPublicAddress: boolean
   /** The group waits until the agent has left the cluster. */
   leaves: boolean

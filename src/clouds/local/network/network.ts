@@ -1,6 +1,6 @@
-import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
+import { sha256Of } from '../../../base/digest.ts'
 import { HoldfastError } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import { hostHasSystemd } from '../../../base/exec/process.ts'
@@ -8,8 +8,7 @@ import type { Home } from '../../../base/system/home.ts'
 import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
 import { formatIpv4 } from '../../../spec/cidr.ts'
 import type { HostRoute } from '../../../spec/validate-ranges.ts'
-import { removeGroup } from '../machine/cgroup.ts'
-import { delegateControllers } from '../machine/cgroup-delegation.ts'
+import { delegateControllers, removeGroup } from '../machine/cgroup.ts'
 import { peersOf } from '../records/fleets.ts'
 import type { LocalCluster } from '../types.ts'
 import { hostRoutes, overlaps, rangeOf } from './routes.ts'
@@ -18,7 +17,7 @@ import { addForwarding, removeForwarding } from './rules.ts'
 /** One lock for the whole host, so that two homes do not choose the same range at the same moment. */
 const lock = hostLockFile('network')
 
-export interface LocalNetwork {
+interface LocalNetwork {
   cidr: string
   gateway: string
   device: string
@@ -52,7 +51,7 @@ export const networkDevice = (home: Pick<Home, 'prefix'>, cluster: Pick<LocalClu
 export async function ensureNetwork(
   home: Home,
   cluster: LocalCluster,
-  options: { cidr?: string | undefined; taken?: readonly string[]; egress: 'none' | 'nat' },
+  options: { cidr?: string; taken?: readonly string[]; egress: 'none' | 'nat' },
 ): Promise<LocalNetwork> {
   const device = networkDevice(home, cluster)
   return withHostLock(lock, {}, async () => {
@@ -151,7 +150,7 @@ async function makeBridge(device: string, address: string): Promise<void> {
   const host = localHost()
   if (!existsSync(`/sys/class/net/${device}`)) {
     // Without a fixed MAC address, the bridge takes the lowest of its ports and changes it with them.
-    const digits = createHash('sha256').update(device).digest('hex').slice(0, 10)
+    const digits = sha256Of(device).slice(0, 10)
     const hardware = ['02', ...(digits.match(/../g) ?? [])].join(':')
     await host.run(['ip', 'link', 'add', device, 'address', hardware, 'type', 'bridge', 'forward_delay', '0'])
   }

@@ -64,7 +64,7 @@ export interface AddressReport {
 
 export type TimedObservation = FleetObservation & { atMs: number }
 
-export interface ClientResult extends LoadResult {
+interface ClientResult extends LoadResult {
   app: string
   address: string
   protocol: Protocol
@@ -128,12 +128,12 @@ export function fleetReportOf(plan: KillPlan, recorded: Recorded): FleetDrillRep
     machines,
     faultAt: new Date(faultMs).toISOString(),
     lastedMs: Math.round(endedMs - faultMs),
-    ...(stoppedEarly ? { stoppedEarly } : {}),
-    ...(fullStrengthMs === undefined ? {} : { fullStrengthMs }),
-    ...(missing ? { missing } : {}),
+    stoppedEarly,
+    fullStrengthMs,
+    missing,
     cpuBusy,
     apps,
-    ...(probe ? { probe } : {}),
+    probe,
     bounds,
     survived: failures.length === 0,
     judgement: { passed: reasons.length === 0, reasons },

@@ -1,12 +1,12 @@
 import { nodeLeasesPath } from '../../../base/constants.ts'
+import { succeeds } from '../../../base/errors.ts'
 import type { Cloud } from '../../../clouds/cloud.ts'
 import type { ControlPlane } from '../../../control-plane/control-plane.ts'
 import type { Inventory, Machine } from '../../../core/inventory.ts'
 import { type KubeApi, kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
 import { type EtcdClients, etcdClients } from '../../../kube/etcd/view.ts'
-import type { Operation } from '../../../operations/operation.ts'
-import { openCluster } from '../../../operations/operation.ts'
+import { type Operation, openCluster } from '../../../operations/operation.ts'
 import { askMembers } from '../../drills/etcd-status.ts'
 import { leasesIn, type Observation } from '../../drills/observation.ts'
 import { poll } from './poll.ts'
@@ -53,10 +53,7 @@ export function continuousObserver(
       Promise.all(
         masters.map(async (one) => ({
           name: one.id,
-          up: await ask(one, readinessPath).then(
-            () => true,
-            () => false,
-          ),
+          up: await succeeds(ask(one, readinessPath)),
         })),
       )
     // A load balancer that finds no apiserver in time still uses those that are only slow.
