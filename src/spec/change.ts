@@ -1,8 +1,9 @@
 import { InvalidInputError } from '../base/errors.ts'
 import { assignSeats, groupWithDefaults } from './defaults.ts'
 import { withHealing } from './healing.ts'
+import { hasSpares } from './host-roles.ts'
 import { withoutV } from './kubernetes-version.ts'
-import { hasSpares, hostGroups, inSeatOrder, nodeGroup } from './master-groups.ts'
+import { hostGroups, inSeatOrder, nodeGroup } from './master-groups.ts'
 import { andList } from './nearest.ts'
 import type { BalancerSpec, ClusterSpec, Declaration, HostSpec, InstanceGroupSpec } from './types.ts'
 

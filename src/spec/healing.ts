@@ -1,6 +1,6 @@
 import type { Problem } from '../base/errors.ts'
 import { error } from '../base/problems.ts'
-import { mastersAmong, poolAmong } from './master-groups.ts'
+import { mastersAmong, poolAmong } from './host-roles.ts'
 import { defaultRepairAfter, durationMs, shortestRepairMs } from './repair.ts'
 import type { ClusterSpec } from './types.ts'
 

@@ -1,5 +1,5 @@
 import { groupWithDefaults } from './defaults.ts'
-import type { Role } from './types.ts'
+import { mastersAmong } from './host-roles.ts'
 import { API_VERSION, type Declaration, type HostSpec, hostsZone, type InstanceGroupSpec } from './types.ts'
 
 /**

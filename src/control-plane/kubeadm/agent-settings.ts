@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { healingOf } from '../../spec/healing.ts'
-import { mastersAmong, poolAmong } from '../../spec/master-groups.ts'
+import { mastersAmong, poolAmong } from '../../spec/host-roles.ts'
 import { CLUSTER_SETTINGS, settingsIn } from '../../spec/settings/types.ts'
 import type { ClusterSpec, Role } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'

@@ -1,6 +1,6 @@
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import { sharedAddress } from '../../spec/balancer.ts'
-import { mastersAmong } from '../../spec/master-groups.ts'
+import { mastersAmong } from '../../spec/host-roles.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 
 /** What gives an application one address: HAProxy on this computer, HAProxy and keepalived on hosts, or Route 53. */

@@ -24,7 +24,7 @@ import { freeSpace, type LastAttempt } from '../../../kube/etcd/space.ts'
 import { cniConfigFile } from '../../../kube/network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import { healingOf } from '../../../spec/healing.ts'
-import { mastersAmong } from '../../../spec/master-groups.ts'
+import { mastersAmong } from '../../../spec/host-roles.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { Role } from '../../../spec/types.ts'
 import { type ClusterSpec, hostsZone } from '../../../spec/types.ts'
@@ -32,7 +32,14 @@ import { ignoreNewer } from '../../../state/backups/backup.ts'
 import { backupsInFolder } from '../../../state/backups/folder.ts'
 import { repairDuty } from '../../../state/store/heartbeats.ts'
 import { apiPortIn, quotaIn } from '../manifests/static-pod.ts'
-import { agentUnit, backupsFolder, inKubernetes, manifestPlaces, spareManifests, statusFile } from '../paths.ts'
+import {
+  agentUnit,
+  backupsFolder,
+  inKubernetes,
+  manifestPlaces,
+  spareManifests,
+  statusFile,
+} from '../paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
 import { closeEveryMs, sessionKeeper } from './balancer.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'

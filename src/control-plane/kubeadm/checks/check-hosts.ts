@@ -5,7 +5,7 @@ import { type ConvertStep, nodesIn, sparesToExamine } from '../../../core/plan/c
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
 import { cniConfigFile } from '../../../kube/network/cni.ts'
-import { mastersAmong } from '../../../spec/master-groups.ts'
+import { mastersAmong } from '../../../spec/host-roles.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
 import type { Access } from '../connect/access.ts'

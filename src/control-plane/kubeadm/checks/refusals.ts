@@ -16,7 +16,7 @@ import {
   masterManifests,
   taintsNewMasters,
 } from '../../../core/plan/host-node.ts'
-import { mastersAmong } from '../../../spec/master-groups.ts'
+import { mastersAmong } from '../../../spec/host-roles.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Access } from '../connect/access.ts'

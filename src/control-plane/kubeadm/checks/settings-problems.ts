@@ -6,7 +6,7 @@ import { type ConvertStep, nodesIn, stoppedProblems } from '../../../core/plan/c
 import { type HostNode, masterManifests } from '../../../core/plan/host-node.ts'
 import { declaredKubeletFlags, kubeletFolder } from '../../../kube/settings/kubelet.ts'
 import { flagsAndMounts } from '../../../kube/settings/static-pod.ts'
-import { roleOf } from '../../../spec/master-groups.ts'
+import { roleOf } from '../../../spec/host-roles.ts'
 import { settingsOfGroup } from '../../../spec/settings/of-group.ts'
 import type { GroupSettings } from '../../../spec/settings/types.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'

@@ -1,7 +1,7 @@
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import type { SshOptions } from '../../../clouds/ssh.ts'
 import { connectTo } from '../../../clouds/ssh.ts'
-import { hasSpares, poolAmong } from '../../../spec/master-groups.ts'
+import { hasSpares, poolAmong } from '../../../spec/host-roles.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { type ObservedCluster, observeCluster } from '../observe/observe.ts'
 import { type Clients, openClients } from './clients.ts'
