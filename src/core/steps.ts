@@ -130,6 +130,7 @@ type HostsAction =
   | 'configure-host'
   | 'record-settings'
   | 'configure-kube-proxy'
+  | 'configure-power'
   | 'remove-host'
   | 'uncordon-hosts'
   | 'check-balancer'

@@ -237,6 +237,8 @@ export interface Declaration {
   groups: InstanceGroupSpec[]
   /** A number for the text of each reference, by `referenceKey`. It is stored beside the documents. */
   inputVersions?: Record<string, number>
+  /** Only in a plan: the texts that it has read, and may not have stored yet. They are secrets. */
+  inputTexts?: ReadonlyMap<string, string>
 }
 
 /** Undefined on clouds where it means nothing. */

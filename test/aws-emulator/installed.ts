@@ -28,7 +28,7 @@ export function installed(name: string, install: (folder: string) => void): stri
 }
 
 /** @returns the folder with their programs. */
-function pythonPackages(name: string, ...packages: string[]): string {
+export function pythonPackages(name: string, ...packages: string[]): string {
   const install = (folder: string) => {
     execFileSync('python3', ['-m', 'venv', folder])
     execFileSync(join(folder, 'bin', 'pip'), ['install', '--quiet', ...packages])

@@ -33,6 +33,11 @@ const severities = {
   MachineRestarted: 'warning',
   MachineReplaced: 'warning',
   RepairFailed: 'warning',
+  HostSwitchedOff: 'warning',
+  NodeReleased: 'warning',
+  HostSwitchedOn: 'normal',
+  NodeRestored: 'normal',
+  PowerControlFailed: 'warning',
   BackupTaken: 'normal',
   BackupFailed: 'warning',
 } as const

@@ -54,6 +54,8 @@ export const gatewayFolder = `${stateFolder}/gateway`
 export const gatewayConfig = `${gatewayFolder}/etc/gateway.conf`
 
 export const settingsFile = '/etc/holdfast/host.json'
+/** Only on masters and spares: how hosts are switched off and on, with the passwords. */
+export const powerFile = '/etc/holdfast/power.json'
 /** The checksums of the agent's files. It is written after them. */
 export const installedFile = '/opt/holdfast/installed'
 /** An operator's command holds a lock on this file. */

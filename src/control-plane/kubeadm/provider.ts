@@ -36,6 +36,8 @@ import { planHosts, withAgents } from './plan.ts'
 import { withSettings } from './plan-settings.ts'
 import { currentSpares, swapProblems, withSpares } from './plan-spares.ts'
 import { upgradePlan } from './plan-upgrade.ts'
+import { withPower } from './power/delivery.ts'
+import { powerProblems } from './power/problems.ts'
 import { changeHosts } from './steps/change-hosts.ts'
 import type { StepContext } from './steps/step-context.ts'
 
@@ -137,11 +139,17 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       masterNames(cluster),
       masterNames(cluster).join() !== masterNames(stated).join(),
     ]
+    const withOwnAgents = withAgents(
+      withSpares(steps, cluster, observation, current),
+      desired,
+      observed,
+      facts,
+    )
     return {
       cluster,
       observation,
-      steps: withAgents(withSpares(steps, cluster, observation, current), desired, observed, facts).map(
-        (step) => (isSwapped ? { ...step, masters } : step),
+      steps: withPower(withOwnAgents, declaration, observed, facts).map((step) =>
+        isSwapped ? { ...step, masters } : step,
       ),
       problems: [
         ...downgrade,
@@ -189,6 +197,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
           ? unsupported(cluster.spec.kubernetesVersion)
           : []),
         ...(await balancerProblems(access(cluster), cluster, observed)),
+        ...(await powerProblems(access(cluster), declaration, observation.facts)),
       ]
     },
     plan: async (_, _steps, declaration) => (await planOf(declaration)).steps,

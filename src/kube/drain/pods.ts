@@ -1,5 +1,5 @@
 import type { KubeApi } from '../api/api.ts'
-import { isReady, type Node, type Pod, type PodSpec } from '../api/objects.ts'
+import { isReady, type Node, type Pod, type PodSpec, type Taint } from '../api/objects.ts'
 
 /** The requests that a drain makes. */
 export type DrainApi = Pick<KubeApi, 'tryGet' | 'list' | 'patch' | 'create'>
@@ -64,19 +64,20 @@ const toLeavingPod = ({ metadata, spec }: Pod): LeavingPod => ({
 
 export const isOpen = (node: Node): boolean => !node.spec?.unschedulable && isReady(node)
 
+export const tolerates = (tolerations: LeavingPod['tolerations'], taint: Taint): boolean =>
+  tolerations.some(
+    ({ key, operator, value = '', effect }) =>
+      (!effect || effect === taint.effect) &&
+      (!key || key === taint.key) &&
+      (operator === 'Exists' || value === (taint.value ?? '')),
+  )
+
 /** Whether one of these nodes is open to the pod. Only taints are compared; the scheduler may have other objections. */
 export const hasPlace = ({ tolerations }: LeavingPod, nodes: readonly Node[]): boolean =>
   nodes.some(
     (node) =>
       isOpen(node) &&
       (node.spec?.taints ?? []).every(
-        (taint) =>
-          taint.effect === 'PreferNoSchedule' ||
-          tolerations.some(
-            ({ key, operator, value = '', effect }) =>
-              (!effect || effect === taint.effect) &&
-              (!key || key === taint.key) &&
-              (operator === 'Exists' || value === (taint.value ?? '')),
-          ),
+        (taint) => taint.effect === 'PreferNoSchedule' || tolerates(tolerations, taint),
       ),
   )

@@ -15,6 +15,7 @@ import {
   readKubeProxy,
   recordKey,
   settingsRecordFormat,
+  textsOf,
   versionsOf,
 } from '../../state/store/settings.ts'
 import type { StateStore } from '../../state/store/store.ts'
@@ -49,7 +50,10 @@ export async function planSettings(
   const references = referencesOf(given)
   const stored = references.length > 0 ? await readInputs(store, cluster) : {}
   const { inputs, kept, problems } = await readReferences(given, stored, keepsTexts)
-  const declaration = references.length > 0 ? { ...given, inputVersions: versionsOf(inputs) } : given
+  const declaration =
+    references.length > 0
+      ? { ...given, inputVersions: versionsOf(inputs), inputTexts: textsOf(inputs) }
+      : given
   const changed = Object.keys(inputs).filter((key) => inputs[key] !== stored[key] && !key.startsWith('#'))
   const records = await missingRecords(store, declaration, inputs)
   const fields = kubeProxySettings(declaration.cluster)

@@ -47,6 +47,9 @@ export async function readInputs(store: StateStore, cluster: string): Promise<Re
 export const versionsOf = (inputs: Record<string, Input>): Record<string, number> =>
   Object.fromEntries(Object.entries(inputs).map(([key, { version }]) => [key, version]))
 
+export const textsOf = (inputs: Record<string, Input>): Map<string, string> =>
+  new Map(Object.entries(inputs).flatMap(([key, { text }]) => (text === undefined ? [] : [[key, text]])))
+
 export const kubeProxyFormat = structFormat({ fields: objectWith<Record<string, unknown>>({}) })
 
 /** What is added to kube-proxy's configuration. `update cluster` records it once it has checked it. */

@@ -104,7 +104,7 @@ export async function makePlainDisk(
   await prepareMachineFolder(home, machine, network, { bare: true }, assets)
   const { upper, containerd } = machineFolders(home, machine.cluster, machine.id)
   for (const path of holdfastFiles) await rm(join(upper, path), { recursive: true, force: true })
-  const isPlain = kind === 'plain'
+  const isPlain = kind !== 'packaged'
   if (!isPlain) {
     // Debian's containerd has its own configuration, and cannot read the images of a newer one.
     for (const path of [join(upper, 'etc/containerd'), containerd]) await rm(path, { recursive: true })

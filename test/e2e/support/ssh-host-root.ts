@@ -3,13 +3,21 @@ import { debianRootRecipe, machinePackages } from '../../../src/assets/machine-r
 import { obtain } from '../../../src/assets/recipe.ts'
 import type { Report } from '../../../src/base/events.ts'
 
-/** A `plain` host has Holdfast's own build of containerd and Kubernetes. A `packaged` one has Debian's containerd, and no Kubernetes yet. */
-export type HostKind = 'plain' | 'packaged'
+/**
+ * A `plain` host has Holdfast's own build of containerd and Kubernetes, and a `fencing` one also has Debian's fence agents.
+ * A `packaged` one has Debian's containerd, and no Kubernetes yet.
+ */
+export type HostKind = 'plain' | 'fencing' | 'packaged'
 
 const packages = [...machinePackages, 'openssh-server', 'sudo']
 
 const recipes = {
   plain: debianRootRecipe('ssh-host-root', 'Root of test hosts with SSH', packages),
+  fencing: debianRootRecipe('fencing-host-root', 'Root of test hosts with fence agents', [
+    ...packages,
+    'fence-agents',
+    'ipmitool',
+  ]),
   packaged: debianRootRecipe('packaged-host-root', 'Root of test hosts with packages', [
     ...packages,
     'containerd',

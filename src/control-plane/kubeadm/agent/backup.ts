@@ -9,6 +9,7 @@ import { makeFolder } from '../../../base/system/files.ts'
 import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
 import { recordBoundGroup } from '../../../kube/api/administrators.ts'
 import { fromKubeconfig } from '../../../kube/api/api.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Backup } from '../../../state/backups/backup.ts'
 import { destinationFormat, openDestination } from '../../../state/backups/destination.ts'
 import { backupsInFolder } from '../../../state/backups/folder.ts'
@@ -32,9 +33,11 @@ import {
   settingsFile,
   stateFolder,
 } from '../paths.ts'
+import { passwordsIn } from '../power/controls.ts'
 import { type AgentSettings, clusterIn } from '../settings.ts'
 import { clusterUuid, copyEtcdTools, generationOf, ownMember, ownUrl } from './etcd.ts'
 import { ownSettings, readFiles } from './files.ts'
+import { ownControls } from './power.ts'
 import { readApplied } from './settings-draft.ts'
 import { ownManifests } from './static-pods.ts'
 
@@ -60,7 +63,7 @@ async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<B
   await store.put(keys.masterFiles(cluster), masterFilesFormat.write(await readMasterFiles(settings.node)))
   if (settings.destination) await store.put(keys.backupDestination(cluster), settings.destination)
   await recordAdministrators(store, cluster)
-  await recordInputs(store, cluster)
+  await recordInputs(store, clusterIn(settings))
   const keeper = {
     backups,
     store,
@@ -95,12 +98,12 @@ async function recordAdministrators(store: StateStore, cluster: string): Promise
 }
 
 /** With the texts of references, `restore` needs neither their files nor their variables. */
-async function recordInputs(store: StateStore, cluster: string): Promise<void> {
-  const { texts } = await readApplied()
+async function recordInputs(store: StateStore, { metadata, spec }: ClusterSpec): Promise<void> {
+  const texts = { ...passwordsIn(spec.hosts ?? [], await ownControls()), ...(await readApplied()).texts }
   const versionOf = (text: string): number => 1 + Object.values(texts).indexOf(text)
   const inputs = Object.entries(texts).map(([key, text]) => [key, { text, version: versionOf(text) }])
   if (inputs.length > 0)
-    await store.put(keys.inputs(cluster), inputsFormat.write({ inputs: Object.fromEntries(inputs) }))
+    await store.put(keys.inputs(metadata.name), inputsFormat.write({ inputs: Object.fromEntries(inputs) }))
 }
 
 function withDestination(own: BackupStore, { destination }: AgentSettings): BackupStore {

@@ -19,6 +19,17 @@ export const ownUrl = (): string =>
 export const ownMember = async (): Promise<EtcdClient> =>
   etcdClient({ endpoints: [ownUrl()], ...(await readEtcdClientPki()) })
 
+async function withOwnMember<T>(action: (client: EtcdClient) => Promise<T>): Promise<T> {
+  const client = await ownMember()
+  return action(client).finally(() => client.close())
+}
+
+/** Connects for each call, so that it outlasts renewed certificates and a change of role. */
+export const ownKeys: Pick<EtcdClient, 'get' | 'putIfRevision'> = {
+  get: (...question) => withOwnMember((client) => client.get(...question)),
+  putIfRevision: (...question) => withOwnMember((client) => client.putIfRevision(...question)),
+}
+
 /** Stays the same for as long as the cluster exists, like its CA. */
 export const clusterUuid = (): string =>
   createHash('sha256')

@@ -19,6 +19,7 @@ import { collectGarbage, feedWatchdog, print, reportWaiting, waiting } from '../
 import { healingNotes } from '../../../agent/repair/notes.ts'
 import { superviseWorkloads, type Workloads } from '../../../agent/workloads/supervise.ts'
 import { messageOf } from '../../../base/errors.ts'
+import type { HealingNote } from '../../../core/healing/leadership.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
 import { freeSpace, type LastAttempt } from '../../../kube/etcd/space.ts'
 import { cniConfigFile } from '../../../kube/network/cni.ts'
@@ -44,13 +45,14 @@ import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts
 import { closeEveryMs, sessionKeeper } from './balancer.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { keepEndpointName } from './endpoint.ts'
-import { ownMember, ownUrl } from './etcd.ts'
+import { ownKeys, ownMember, ownUrl } from './etcd.ts'
 import { ownSettings } from './files.ts'
 import { healer } from './healing.ts'
 import { installedKeeper } from './installed.ts'
 import { kubeletKeeper } from './kubelet-restarts.ts'
 import { livenessKeeper, probeEveryMs } from './liveness.ts'
 import { hostNode } from './own-node.ts'
+import { powerKeeper } from './power.ts'
 import { isActive, ownManifests } from './static-pods.ts'
 
 const minuteMs = 60_000
@@ -122,10 +124,18 @@ function startHealing(settings: AgentSettings, { spec }: ClusterSpec): void {
   if (!pool.some(({ name }) => name === self)) return
   const own = healer({ ...healing, self, pool, masters: mastersAmong(spec.hosts ?? []).length })
   const [show, role] = [healingNotes(reportWaiting), presentRole(settings)]
+  const keepPower = powerKeeper(settings, ownKeys)
+  let powerNotes: HealingNote[] = []
+  void repeat('power control', 5_000, async () => {
+    powerNotes = await keepPower(own.leadership()).catch((error: unknown) => {
+      powerNotes = []
+      throw error
+    })
+  })
   void repeat(
     repairDuty,
     0,
-    () => own.tick().finally(() => show(own.notes())),
+    () => own.tick().finally(() => show([...own.notes(), ...powerNotes])),
     () => sleep(own.pauseMs()),
   )
   // The agent gets the duties of its new role by a restart.

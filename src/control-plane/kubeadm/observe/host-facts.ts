@@ -73,6 +73,8 @@ export interface HostFacts {
   settings?: AgentSettings | undefined
   /** The fingerprint of the declared settings that it has. */
   fingerprint?: Fingerprint | undefined
+  /** The checksum of its power controls, if it has any. */
+  powerSha256?: string | undefined
   /** Its settings are changing, or their change was interrupted. */
   isConfiguring: boolean
   /** What its agent waits for; undefined if none runs. */
@@ -106,6 +108,7 @@ text kubelet "$(kubelet --version 2>/dev/null)"
 text selinux "$(cat /sys/fs/selinux/enforce 2>/dev/null)"
 text bridges "$(cat ${bridgeFilter} 2>/dev/null)"
 text configuring "$(ls ${paths.settingsJournal} 2>/dev/null)"
+text power "$(sha256sum ${paths.powerFile} 2>/dev/null)"
 text stopped "$(ls ${stoppedFolder} 2>/dev/null)"
 for unit in ${paths.balancerUnit} ${paths.gatewayUnit} ${paths.agentUnit}; do text $unit "$(systemctl is-active $unit)"; done
 text backups "$(find ${paths.backupsFolder} -name '*.json' -exec stat -c %Y {} + 2>/dev/null)"
@@ -196,6 +199,7 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     fingerprint: applied
       ? fingerprintFormat.parse(applied, `${paths.fingerprintFile} on ${host}`).fingerprint
       : undefined,
+    powerSha256: printed.get('power')?.split(' ')[0],
     isConfiguring: printed.has('configuring'),
     waiting: status === undefined ? undefined : waitingIn(status),
   }

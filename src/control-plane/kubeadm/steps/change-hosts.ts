@@ -1,5 +1,6 @@
 import type { ChangeHosts } from '../../../core/steps.ts'
 import { checkBalancers } from '../checks/check-balancer.ts'
+import { configurePower } from '../power/delivery.ts'
 import { foundCluster, installPrograms, joinHosts } from './create-cluster.ts'
 import { uncordonHosts } from './drain.ts'
 import { nameEndpoints, useEndpoint } from './endpoint.ts'
@@ -39,6 +40,7 @@ const steps: Record<
   'configure-host': configureHosts,
   'record-settings': recordSettings,
   'configure-kube-proxy': configureKubeProxy,
+  'configure-power': configurePower,
   'remove-host': removeHosts,
   'uncordon-hosts': uncordonHosts,
   'copy-agent': copyAgents,

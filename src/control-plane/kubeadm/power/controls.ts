@@ -1,0 +1,62 @@
+import { type Format, jsonFormat } from '../../../base/format.ts'
+import { mapOf, object, optional, string } from '../../../base/shape.ts'
+import { optionName } from '../../../spec/power.ts'
+import { referenceKey } from '../../../spec/settings/references.ts'
+import type { HostSpec } from '../../../spec/types.ts'
+
+/** Everything that is needed to switch one host. */
+export interface PowerControl {
+  agent: string
+  options: Record<string, string>
+  password?: string | undefined
+}
+
+/** The file on masters and spares. It is the only place on a host that has the passwords. */
+export const controlsFormat: Format<{ hosts: Record<string, PowerControl> }> = jsonFormat(
+  object({
+    hosts: mapOf(object<PowerControl>({ agent: string, options: mapOf(string), password: optional(string) })),
+  }),
+)
+
+const byName = <T>(entries: [string, T][]): Record<string, T> =>
+  Object.fromEntries(entries.sort(([one], [other]) => (one < other ? -1 : 1)))
+
+/**
+ * The declared controls by host, in a stable order. One whose password is missing or unusable is left out; the plan
+ * refuses that reference. Pure.
+ * @param texts of references, by `referenceKey`
+ */
+export const controlsOf = (
+  hosts: readonly HostSpec[],
+  texts: ReadonlyMap<string, string> = new Map(),
+): Record<string, PowerControl> =>
+  byName(
+    hosts.flatMap(({ name, power }): [string, PowerControl][] => {
+      if (!power) return []
+      const options = byName(
+        Object.entries(power.options).map(([key, value]) => [optionName(key), String(value)]),
+      )
+      if (!power.password) return [[name, { agent: power.agent, options }]]
+      const password = /^(.+)\r?\n?$/.exec(texts.get(referenceKey(power.password)) ?? '')?.[1]
+      return password === undefined ? [] : [[name, { agent: power.agent, options, password }]]
+    }),
+  )
+
+/** The file's text for a host; undefined if it must not have one. Pure. */
+export const controlsFileFor = (
+  { role }: Pick<HostSpec, 'role'>,
+  controls: Record<string, PowerControl>,
+): string | undefined =>
+  role !== 'node' && Object.keys(controls).length > 0 ? controlsFormat.write({ hosts: controls }) : undefined
+
+/** The texts of the hosts' references, by `referenceKey`. Pure. */
+export const passwordsIn = (
+  hosts: readonly HostSpec[],
+  controls: ReadonlyMap<string, PowerControl>,
+): Record<string, string> =>
+  Object.fromEntries(
+    hosts.flatMap(({ name, power }) => {
+      const password = controls.get(name)?.password
+      return power?.password && password !== undefined ? [[referenceKey(power.password), password]] : []
+    }),
+  )

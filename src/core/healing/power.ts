@@ -1,0 +1,230 @@
+import { hasQuorum } from '../quorum/majority.ts'
+import type { HealingNote } from './leadership.ts'
+import {
+  fenceTimeoutMs,
+  isSilent,
+  type PowerEntry,
+  type PowerHost,
+  type PowerObservation,
+  type PowerRecord,
+  type PowerWatch,
+  whySharedCause,
+  workersIn,
+} from './power-watch.ts'
+
+export interface PowerSituation extends PowerObservation, PowerWatch {
+  afterMs: number
+  bootMs: number
+}
+
+/** `ask` reads the power state. `release` adds the out-of-service taint, and `restore` removes it. */
+export type PowerAction = 'ask' | 'switch-off' | 'release' | 'switch-on' | 'restore'
+
+export interface PowerDecision {
+  /** To be stored by compare-and-swap before the steps. Undefined if they change nothing. */
+  record: PowerRecord | undefined
+  steps: { do: PowerAction; host: string }[]
+  notes: HealingNote[]
+}
+
+interface Verdict {
+  do?: PowerAction
+  /** The host's next entry in the record. */
+  entry?: PowerEntry | 'forget'
+  text?: string
+  inMs?: number
+}
+
+/** An older answer of a controller proves nothing, and it is asked again. */
+const readingLastsMs = 30_000
+/** Kubernetes deletes the pods within 20 s. Volumes of pods that tolerate the taint stay for ever. */
+const releaseTimeoutMs = 3 * 60_000
+/** A controller may carry out an order long after its fence agent has given up. */
+const lateOrderMs = 5 * 60_000
+/** Hangs are in a row unless the host worked for this long between them. */
+const forgetAfterMs = 60 * 60_000
+const mostRestarts = 3
+const mostRefusals = 6
+/** Each fence agent is a Python process on a master. */
+const callsAtOnce = 4
+
+/** Decides which hosts are switched off, released and switched on. docs/power.md has the rules. */
+export function decidePower(situation: PowerSituation): PowerDecision {
+  const record = new Map(situation.record)
+  const decision: PowerDecision = { record: undefined, steps: [], notes: [] }
+  const toAsk: PowerHost[] = []
+  let freeCalls = callsAtOnce - situation.hosts.filter(({ isCalling }) => isCalling).length
+  for (const host of situation.hosts) {
+    // Each verdict sees the places that those before it have taken.
+    const { do: action, entry, text, inMs } = verdictOn({ ...situation, record }, host)
+    if (text) decision.notes.push({ host: host.name, text, ...(inMs !== undefined && { inMs }) })
+    if (action === 'ask') toAsk.push(host)
+    if (action === 'switch-off' || action === 'switch-on') freeCalls -= 1
+    if (!entry || (freeCalls < 0 && action?.startsWith('switch'))) continue
+    if (entry === 'forget') record.delete(host.name)
+    else record.set(host.name, entry)
+    decision.record = record
+    if (action) decision.steps.push({ do: action, host: host.name })
+  }
+  const ageMs = ({ reading }: PowerHost): number => reading?.ageMs ?? Number.MAX_SAFE_INTEGER
+  const asked = toAsk.sort((one, other) => ageMs(other) - ageMs(one)).slice(0, Math.max(0, freeCalls))
+  return {
+    ...decision,
+    steps: [...decision.steps, ...asked.map(({ name }) => ({ do: 'ask' as const, host: name }))],
+  }
+}
+
+const mayBeOff = (entry: PowerEntry | undefined): boolean =>
+  entry?.phase === 'stopping' || entry?.phase === 'starting'
+
+const silentMs = ({ clocks }: PowerSituation, { name }: PowerHost): number => clocks.get(name)?.countedMs ?? 0
+const healthyMs = ({ clocks }: PowerSituation, { name }: PowerHost): number =>
+  clocks.get(name)?.healthyMs ?? 0
+
+function verdictOn(situation: PowerSituation, host: PowerHost): Verdict {
+  const { leadership, record, aloneMs } = situation
+  const entry = record.get(host.name)
+  const recovered = { phase: 'recovered', restarts: entry?.restarts ?? 0 } as const
+  // On a running node, the taint would let Kubernetes detach volumes that are in use. So not even a pause keeps it.
+  if (host.node === 'reporting' && host.taint === 'ours')
+    return { do: 'restore', entry: entry && mayBeOff(entry) ? entry : recovered }
+  if (!host.hasControl) {
+    if (entry && host.node !== 'silent') return { entry: 'forget' }
+    return mayBeOff(entry)
+      ? { text: 'it may be off, and its power control is no longer declared; switch it on' }
+      : {}
+  }
+  if (!entry || !mayBeOff(entry)) {
+    if (host.node === 'silent') return onSilentNode(situation, host)
+    if (!entry) return {}
+    if (host.node === 'missing' || healthyMs(situation, host) >= forgetAfterMs) return { entry: 'forget' }
+    return entry.phase === 'recovered' ? {} : { entry: recovered }
+  }
+  if (leadership.pause)
+    return { text: `it may be off; its restart continues after a pause: ${leadership.pause}` }
+  // The former leader's call must have ended, or it could undo this leader's.
+  if (aloneMs < fenceTimeoutMs)
+    return { text: 'it may be off; the new leader continues its restart', inMs: fenceTimeoutMs - aloneMs }
+  return entry.phase === 'stopping' ? whileStopping(situation, host, entry) : whileStarting(host, entry)
+}
+
+/** Decides only with a fresh and certain answer of the host's controller. */
+function withState(host: PowerHost, meanwhile: Verdict, decide: (state: 'on' | 'off') => Verdict): Verdict {
+  const { reading, isCalling } = host
+  const isFresh = reading !== undefined && reading.ageMs < readingLastsMs
+  if (isFresh && !isCalling && reading.state !== 'unknown') return decide(reading.state)
+  const waiting =
+    reading?.state === 'unknown'
+      ? { text: `its power state is unknown, so nothing more is switched or released: ${reading.reason}` }
+      : meanwhile
+  return isFresh || isCalling ? waiting : { ...waiting, do: 'ask' }
+}
+
+function onSilentNode(situation: PowerSituation, host: PowerHost): Verdict {
+  const { leadership, record, afterMs } = situation
+  if (host.taint !== 'none') return onReleasedNode(situation, host)
+  if (!isSilent(leadership, host))
+    return {
+      text: `its node is down, but its ${host.answers ? 'kubelet' : 'etcd'} answers, so it is not switched off`,
+    }
+  if (leadership.pause) return { text: `its power control is paused: ${leadership.pause}` }
+  if (leadership.isBooting)
+    return { text: "its power control waits, because the leader's host has only just started" }
+  const whileOn = switchOff(situation, host)
+  const meanwhile = whileOn.do ? { text: 'its controller is being asked' } : whileOn
+  if (silentMs(situation, host) < afterMs) return meanwhile
+  const off = { phase: 'off', restarts: record.get(host.name)?.restarts ?? 0 } as const
+  return withState(host, meanwhile, (state) =>
+    state === 'on'
+      ? whileOn
+      : { do: 'release', entry: off, text: 'it is off; its pods and volumes are released' },
+  )
+}
+
+/** A host that does not come back stays on: it is harmless without pods, and returns by itself after a partition. */
+function onReleasedNode(situation: PowerSituation, host: PowerHost): Verdict {
+  const { phase, restarts = 0 } = situation.record.get(host.name) ?? {}
+  if (host.taint === 'foreign')
+    return { text: 'someone else has put it out of service, so its power is left alone' }
+  if (phase === 'started')
+    return isBooting(situation, host)
+      ? { text: 'it was released and switched on again, and is booting' }
+      : { text: 'it was released and switched on again, but has not come back; check its console' }
+  const why = restarts >= mostRestarts ? `it hung ${restarts} times in a row, so it` : 'it was found off, and'
+  return { text: `${why} is released and stays off; switch it on once it is repaired` }
+}
+
+const isBooting = (situation: PowerSituation, host: PowerHost): boolean =>
+  situation.record.get(host.name)?.phase === 'started' && silentMs(situation, host) < situation.bootMs
+
+/** For a silent host that is on. The wait is long, because it may be in the middle of a reboot. */
+function switchOff(situation: PowerSituation, host: PowerHost): Verdict {
+  const obstacle = whyNotOff(situation, host)
+  if (obstacle) return { text: `it is not switched off: ${obstacle}` }
+  const inMs = situation.afterMs + situation.bootMs - silentMs(situation, host)
+  if (inMs > 0) return { text: 'it is silent; unless it returns, it is switched off and on', inMs }
+  const queue = whyQueued(situation, host)
+  if (queue) return { text: `it waits to be switched off and on: ${queue}` }
+  const { phase, restarts = 0 } = situation.record.get(host.name) ?? {}
+  const entry = { phase: 'stopping', restarts: restarts + Number(phase !== 'stopping') } as const
+  return { do: 'switch-off', entry, text: 'it is being switched off' }
+}
+
+function whyNotOff(situation: PowerSituation, { name, isCordoned, taint }: PowerHost): string | undefined {
+  const { voters, serving } = situation.leadership
+  if (isCordoned || taint === 'foreign')
+    return 'it is cordoned or out of service, so someone may be working on it'
+  if (!voters.includes(name)) return whySharedCause(situation)
+  return hasQuorum(voters.length, serving.length) ? undefined : 'the other masters have no quorum'
+}
+
+/** A restart keeps its place until the host is back or has had its time to boot. */
+function whyQueued(situation: PowerSituation, host: PowerHost): string | undefined {
+  const { leadership, hosts, record } = situation
+  const votes = ({ name }: PowerHost): boolean => leadership.voters.includes(name)
+  const taken = hosts
+    .filter(
+      (one) => one !== host && one.hasControl && votes(one) === votes(host) && isSilent(leadership, one),
+    )
+    .filter((one) => mayBeOff(record.get(one.name)) || isBooting(situation, one))
+  const limit = votes(host) ? 1 : Math.max(1, Math.floor(workersIn(situation).length / 3))
+  if (taken.length < limit) return undefined
+  return `${votes(host) ? 'masters' : 'workers'} are restarted ${limit} at a time`
+}
+
+function whileStopping(situation: PowerSituation, host: PowerHost, entry: PowerEntry): Verdict {
+  const silent = isSilent(situation.leadership, host)
+  const switchOn: Verdict = {
+    do: 'switch-on',
+    entry: { ...entry, phase: 'starting' },
+    text: 'it is being switched on',
+  }
+  return withState(host, silent ? { text: 'it is being switched off and on' } : {}, (state) => {
+    if (state === 'on') {
+      if (host.node === 'missing' || healthyMs(situation, host) >= lateOrderMs)
+        return { entry: { ...entry, phase: 'recovered' } }
+      // Someone else has switched it on.
+      if (host.taint !== 'none') return { entry: { ...entry, phase: 'started' } }
+      return silent ? switchOff(situation, host) : {}
+    }
+    // If the host answers although it is off, the controller belongs to another machine.
+    if (!silent || host.node === 'missing') return switchOn
+    // The webhook that refuses the taint may run on this very host.
+    if (host.taint === 'none' && host.refusals >= mostRefusals) return switchOn
+    if (host.taint === 'none')
+      return { do: 'release', entry, text: 'it is off; its pods and volumes are released' }
+    const inMs = releaseTimeoutMs - silentMs(situation, host)
+    if (host.hasWorkloads && inMs > 0)
+      return { text: 'it is off; once its pods and volumes are gone, it is switched on', inMs }
+    // A voter may yet save the quorum.
+    const isHopeless = entry.restarts >= mostRestarts && !situation.leadership.voters.includes(host.name)
+    return isHopeless ? { entry: { ...entry, phase: 'off' } } : switchOn
+  })
+}
+
+function whileStarting(host: PowerHost, entry: PowerEntry): Verdict {
+  const text = 'it is being switched on'
+  return withState(host, { text }, (state) =>
+    state === 'on' ? { entry: { ...entry, phase: 'started' } } : { do: 'switch-on', entry, text },
+  )
+}
