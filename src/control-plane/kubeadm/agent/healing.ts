@@ -124,7 +124,10 @@ async function takeOwnStep(
   } else if (step === 'join-etcd') {
     const ownName = flagIn(readSpareManifests() ?? {}, 'etcd', 'name') ?? self
     const peers = members.flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name || ownName}=${url}`))
-    await runApart(step, { initialCluster: peers.join(','), peerUrl: members.find(({ name }) => name === '')?.peerUrls[0] })
+    await runApart(step, {
+      initialCluster: peers.join(','),
+      peerUrl: members.find(({ name }) => name === '')?.peerUrls[0],
+    })
   } else {
     await runApart(step, { node: self })
     recordEvent('ApiserverReady', 'this spare is a master now')

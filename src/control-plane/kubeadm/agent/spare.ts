@@ -56,11 +56,20 @@ function preparedManifests(): Required<Manifests> {
 }
 
 /** Starts the learner that the leader has added. @param initialCluster all members, as `a=https://10.0.0.1:2380,…` */
-export async function joinEtcd({ initialCluster, peerUrl }: { initialCluster: string; peerUrl: string }): Promise<void> {
+export async function joinEtcd({
+  initialCluster,
+  peerUrl,
+}: {
+  initialCluster: string
+  peerUrl: string
+}): Promise<void> {
   // An earlier agent's task has started it.
   if (ownManifests().etcd) return
   const manifests = preparedManifests()
-  const translation = { addresses: new Map(), flags: { 'initial-cluster': initialCluster, 'initial-advertise-peer-urls': peerUrl } }
+  const translation = {
+    addresses: new Map(),
+    flags: { 'initial-cluster': initialCluster, 'initial-advertise-peer-urls': peerUrl },
+  }
   await keepData(dataFolderIn(manifests))
   await writeManifest('etcd', translateManifest(withoutFounding(manifests.etcd), 'etcd', translation))
 }
