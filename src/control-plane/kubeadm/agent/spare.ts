@@ -44,6 +44,9 @@ export async function standBy(observed?: { etcdManifest: string }): Promise<void
     throw new Error('an operator has changed this host meanwhile')
   if (masterManifests.every((name) => manifests[name])) await keepSpareManifests({ manifests })
   await rm(guardFile, { force: true })
+  // Without etcd, the apiserver serves nothing, and would take half a minute to end.
+  await rm(manifestPath('kube-apiserver'), { force: true })
+  signal('kube-apiserver', 'SIGKILL')
   await endControlPlane()
   await keepData(dataFolderIn({ ...readSpareManifests(), ...manifests }))
   await command('systemctl', ['daemon-reload'])

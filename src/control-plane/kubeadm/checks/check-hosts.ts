@@ -1,6 +1,7 @@
 import { basename } from 'node:path'
 import { messageOf, type Problem } from '../../../base/errors.ts'
 import { error, warning } from '../../../base/problems.ts'
+import { ownApiserver } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn, sparesToExamine } from '../../../core/plan/convert.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
@@ -12,6 +13,8 @@ import type { Access } from '../connect/access.ts'
 import { type HostFacts, readHostFacts } from '../observe/host-facts.ts'
 import { readSharedKubeletConfig } from '../observe/installation.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
+import { balancerTargets } from '../observe/observe.ts'
+import { masterPort } from '../steps/balancer.ts'
 import { connectionProblems, neededConnections, type Peer } from './connectivity.ts'
 import { examineHost, hostProblems, listensForApi, ownAddress } from './examine.ts'
 import { initPreflight } from './preflight.ts'
@@ -89,15 +92,18 @@ async function examine(
   const examined = peers
     .filter(({ isNew }) => isNew)
     .map(async ({ host, role }) => {
-      const { files = [], manifests = [] } = facts.get(host.name) ?? {}
+      const { files = [], manifests = [], balancer } = facts.get(host.name) ?? {}
       const found = await examineHost(host, {
         name: host.name,
         willBeMaster: role === 'master',
         isNew: !files.includes('kubelet.conf'),
         isFounder: !observed && host.name === mastersAmong(spec.hosts ?? [])[0]?.name,
       })
-      // A master's own components may listen on the ports that they need.
-      return masterManifests.some((one) => manifests.includes(one)) ? { ...found, ports: [] } : found
+      // A master's own components may listen on the ports that they need, and so may a spare's load balancer.
+      if (masterManifests.some((one) => manifests.includes(one))) return { ...found, ports: [] }
+      const isOwn = (port: number): boolean =>
+        port === masterPort && balancerTargets(balancer).includes(ownApiserver)
+      return { ...found, ports: found.ports.filter((port) => !isOwn(port)) }
     })
   const apiPort = observed?.endpoint.port ?? spec.api.port
   const problems = hostProblems(await Promise.all(examined), {
