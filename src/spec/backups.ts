@@ -1,6 +1,6 @@
 import { parseBucketUrl } from '../base/aws/bucket.ts'
 import type { Problem } from '../base/errors.ts'
-import { error } from '../base/problems.ts'
+import { error } from '../base/errors.ts'
 import type { CloudDefinition } from './cloud-definition.ts'
 import { durationMs } from './repair.ts'
 import type { ClusterSpec, Retention } from './types.ts'

@@ -103,7 +103,7 @@ function refuseHosts({ metadata, spec }: ClusterSpec): void {
     throw new InvalidInputError(
       `${metadata.name} has machines of its own, so its size is not a number`,
       [],
-      `Choose its masters with \`holdfast convert ${metadata.name} --masters A,B,C\`.`,
+      `Choose its masters with \`holdfast host convert ${metadata.name} --masters A,B,C\`.`,
     )
 }
 

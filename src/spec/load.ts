@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Problem } from '../base/errors.ts'
-import { error } from '../base/problems.ts'
+import { error } from '../base/errors.ts'
 import { assignSeats } from './defaults.ts'
 import { inputLimits, type Source } from './input.ts'
 import { hostGroups } from './master-groups.ts'

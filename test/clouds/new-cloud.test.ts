@@ -10,7 +10,7 @@ const root = join(import.meta.dirname, '../..')
 
 const definition = `
   import { z } from 'zod'
-  import { error } from '../../base/problems.ts'
+  import { error } from '../../base/errors.ts'
   import { local } from '../local/definition.ts'
 
   export const lab = {

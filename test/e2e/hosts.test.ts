@@ -1,3 +1,5 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
 import { kubernetes } from '../../src/base/constants.ts'
@@ -23,8 +25,10 @@ import { convertTo, expectReporting, hostBed, watchForOutage } from './support/h
 import { makeOlder, olderVersion } from './support/older-version.ts'
 import { runAt, type Said } from './support/operator.ts'
 import { isSoak } from './support/place.ts'
+import { agentKb, masterRole, mastersOf, untilMasters } from './support/pool.ts'
 import { restartHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
+import { startWriter } from './support/writer.ts'
 
 const soak = test.runIf(isSoak)
 
@@ -61,17 +65,9 @@ const webPods = async () => {
   return items.map(({ metadata }) => metadata.uid).sort()
 }
 
-const role = 'node-role.kubernetes.io/control-plane'
-
-const mastersOf = async (target: Target) =>
-  (await nodes(target))
-    .filter(({ metadata }) => role in (metadata.labels ?? {}))
-    .map(({ metadata }) => metadata.name)
-    .sort()
-
 const taintedIn = async (target: Target) =>
   (await nodes(target))
-    .filter(({ spec }) => spec.taints?.some(({ key }) => key === role))
+    .filter(({ spec }) => spec.taints?.some(({ key }) => key === masterRole))
     .map(({ metadata }) => metadata.name)
     .sort()
 
@@ -170,15 +166,35 @@ test("a backup is encrypted, and leaves an application's own etcd alone", async 
 
 test('agents stay small', async () => {
   for (const one of bed.hosts) {
-    const status = await sh(
-      one,
-      'cat /proc/$(systemctl show --property=MainPID --value holdfast-agent)/status',
-    )
-    const residentKb = Number(/VmRSS:\s*(\d+)/.exec(status)?.[1])
+    const residentKb = await agentKb(one)
     console.log(`the agent of ${one.name} uses ${residentKb} kB`)
     expect(residentKb).toBeLessThan(90_000)
   }
 })
+
+// The cases of the soak need host-c as a master and host-d as a worker.
+test.skipIf(isSoak)(
+  'a spare takes the place of a dead master, with its patches and its key for Secrets',
+  async () => {
+    const [{ cluster: declared }] = JSON.parse(await run(['get', 'cluster', 'shop', '--output=json']))
+    const file = join(bed.computer, 'shop.yaml')
+    await writeFile(
+      file,
+      JSON.stringify({ ...declared, spec: { ...declared.spec, repair: { after: '30s', boot: '30s' } } }),
+    )
+    await run(['replace', '-f', file])
+    await run(['host', 'convert', 'shop', '--spares=host-d', '--yes'])
+    const writer = await startWriter(old, 10_000)
+
+    await killMachine(bed.home, host('c').machine)
+    await untilMasters(old, [...'abd'].map(host))
+
+    expect((await writer.stop()).lost).toEqual([])
+    const own = ['--server=https://127.0.0.1:6443', `--tls-server-name=${bed.address(100)}`]
+    await kubectl(host('d'), ...own, 'get', 'secret', 'kept', '--namespace=kept')
+    await sh(host('d'), 'pgrep -f -- "kube-[c]ontroller-manager.*gc-threshold=10"')
+  },
+)
 
 soak('after every host has restarted, the old kubeconfig works and kubelets report', async () => {
   await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))

@@ -1,6 +1,5 @@
 import { Option } from 'commander'
-import { InvalidInputError } from '../../base/errors.ts'
-import { error } from '../../base/problems.ts'
+import { error, InvalidInputError } from '../../base/errors.ts'
 import type { CliCommand } from '../command.ts'
 
 /** Flags of `kops create cluster` that Holdfast lacks. `usual` matches the values that ask for what Holdfast does anyway. */

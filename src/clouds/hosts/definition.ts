@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { Problem } from '../../base/errors.ts'
-import { error } from '../../base/problems.ts'
+import { error } from '../../base/errors.ts'
 import { BALANCER_KINDS, balancerProblems } from '../../spec/balancer.ts'
 import type { CloudDefinition } from '../../spec/cloud-definition.ts'
 import { etcdDefaults } from '../../spec/etcd-defaults.ts'
@@ -52,7 +52,8 @@ const fields = {
       }),
     )
     .meta({
-      description: 'Only for clusters on existing hosts. List them yourself, or let `holdfast adopt` do it.',
+      description:
+        'Only for clusters on existing hosts. List them yourself, or let `holdfast host adopt` do it.',
     })
     .optional(),
   balancer: z

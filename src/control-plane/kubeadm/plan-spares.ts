@@ -1,5 +1,5 @@
 import type { Problem } from '../../base/errors.ts'
-import { error, warning } from '../../base/problems.ts'
+import { error, warning } from '../../base/errors.ts'
 import { certificateNames } from '../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn } from '../../core/plan/convert.ts'
 import { type HostNode, hasControlPlane } from '../../core/plan/host-node.ts'

@@ -1,7 +1,7 @@
 import { inBatches } from '../../base/batches.ts'
 import type { Problem } from '../../base/errors.ts'
+import { error, warning } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
-import { error, warning } from '../../base/problems.ts'
 import { type ConvertStep, nodesIn } from '../../core/plan/convert.ts'
 import { type HostNode, isMaster } from '../../core/plan/host-node.ts'
 import {

@@ -230,7 +230,7 @@ const noHosts: Problem = {
   blocks: 'update',
   path: 'cluster.spec.hosts',
   message: 'there are no hosts',
-  remedy: 'List them in `spec.hosts`, or take over a cluster with `holdfast adopt HOST`.',
+  remedy: 'List them in `spec.hosts`, or take over a cluster with `holdfast host adopt HOST`.',
 }
 
 const notHere = () =>

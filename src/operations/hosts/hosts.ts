@@ -58,7 +58,7 @@ export async function removeHost(
   const { hosts = [], balancer } = (await takeOverRoles(operation, cluster))(stored).cluster.spec
   if (balancer?.host === name)
     throw new HoldfastError('host-needed', `${name} is the load balancer of ${cluster}`, {
-      remedy: `Choose another first, for example with \`holdfast convert ${cluster} --balancer per-node --yes\`.`,
+      remedy: `Choose another first, for example with \`holdfast host convert ${cluster} --balancer per-node --yes\`.`,
       exitCode: 2,
     })
   const others = hosts.map((host) => host.name).filter((one) => one !== name)
@@ -192,7 +192,7 @@ async function mastersWithout(
   throw new HoldfastError('host-needed', `${name} is a master, and no worker can take its place`, {
     remedy:
       staying.length > 0
-        ? `Go back to one master first: \`holdfast convert ${cluster} --masters ${staying[0]} --yes\`.`
+        ? `Go back to one master first: \`holdfast host convert ${cluster} --masters ${staying[0]} --yes\`.`
         : 'Add another host first.',
     exitCode: 2,
   })

@@ -1,5 +1,5 @@
 import type { Problem } from '../../base/errors.ts'
-import { blocker, error, warning } from '../../base/problems.ts'
+import { blocker, error, warning } from '../../base/errors.ts'
 import { definitionOf } from '../../clouds/registry.ts'
 import { labelError } from '../names.ts'
 import { andList } from '../nearest.ts'

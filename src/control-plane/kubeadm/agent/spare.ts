@@ -12,7 +12,7 @@ import { guardEtcd } from './etcd-guard.ts'
 import { endControlPlane, keepData, startPods } from './master.ts'
 import { ownPause } from './own-state.ts'
 import { untilApiserverWorks } from './restart.ts'
-import { manifestPath, ownManifests, writeManifest } from './static-pods.ts'
+import { manifestPath, ownManifests, signal, writeManifest } from './static-pods.ts'
 
 /** The tasks that turn a spare into a master and back. Each can be repeated. */
 

@@ -1,6 +1,5 @@
 import { basename } from 'node:path'
-import { messageOf, type Problem } from '../../../base/errors.ts'
-import { error, warning } from '../../../base/problems.ts'
+import { error, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import { ownApiserver } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn, sparesToExamine } from '../../../core/plan/convert.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
@@ -244,7 +243,7 @@ export function takeoverProblems({ spec }: ClusterSpec, { observed, facts }: Hos
           error(
             'cluster.spec.networking.kind',
             `these hosts already run a cluster with a pod network (${files[0]})`,
-            'Use `holdfast adopt`, or declare `networking: {kind: cni}`.',
+            'Use `holdfast host adopt`, or declare `networking: {kind: cni}`.',
           ),
         ]
       : []),

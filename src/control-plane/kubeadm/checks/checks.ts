@@ -301,7 +301,7 @@ function conversion(
   return result(
     'masters',
     title,
-    [`${next.where}: ${next.reason}. Run \`holdfast convert\` again, or with --undo`],
+    [`${next.where}: ${next.reason}. Run \`holdfast host convert\` again, or with --undo`],
     '',
   )
 }

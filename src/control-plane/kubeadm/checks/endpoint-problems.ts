@@ -1,6 +1,6 @@
 import { isIP } from 'node:net'
 import type { Problem } from '../../../base/errors.ts'
-import { error } from '../../../base/problems.ts'
+import { error } from '../../../base/errors.ts'
 import { apiRoute } from '../../../core/plan/api-route.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
 import { andList } from '../../../spec/nearest.ts'

@@ -1,7 +1,7 @@
 import { ports } from '../../../base/constants.ts'
 import type { Problem } from '../../../base/errors.ts'
+import { error, warning } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
-import { error, warning } from '../../../base/problems.ts'
 import { minorOf } from '../../../core/plan/versions.ts'
 import { bridgeFilter, bridgeFilterModule } from '../../../kube/network/cni.ts'
 import { overlap, tryRange } from '../../../spec/cidr.ts'

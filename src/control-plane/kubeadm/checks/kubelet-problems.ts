@@ -1,5 +1,5 @@
 import type { Problem } from '../../../base/errors.ts'
-import { error, warning } from '../../../base/problems.ts'
+import { error, warning } from '../../../base/errors.ts'
 import { isObject } from '../../../base/shape.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
 import { andList } from '../../../spec/nearest.ts'

@@ -1,7 +1,7 @@
 import { ports } from '../../../base/constants.ts'
 import type { Problem } from '../../../base/errors.ts'
+import { error } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
-import { error } from '../../../base/problems.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import type { FilesOn } from '../manifests/needed-files.ts'
 import { apiPortIn, containersOf, flagsOf, isAddressFlag, parsePod } from '../manifests/static-pod.ts'

@@ -1,6 +1,5 @@
-import { messageOf, type Problem } from '../../../base/errors.ts'
+import { error, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import { type Host, HostCommandError } from '../../../base/exec/host.ts'
-import { error, warning } from '../../../base/problems.ts'
 
 /** kubeadm 1.34 only prints this and goes on. */
 const noRuntime = "Couldn't create the interface used for talking to the container runtime:"

@@ -1,6 +1,5 @@
 import { isIPv6 } from 'node:net'
-import { messageOf, type Problem } from '../../../base/errors.ts'
-import { error, warning } from '../../../base/problems.ts'
+import { error, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import {
   type ConvertStep,
   conversionProblems,

@@ -1,6 +1,5 @@
-import { messageOf, type Problem } from '../../../base/errors.ts'
+import { error, messageOf, type Problem } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
-import { error } from '../../../base/problems.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { readFiles } from '../connect/read-files.ts'
 import { deletedWithMaster } from '../manifests/needed-files.ts'

@@ -1,6 +1,6 @@
 import type { Problem } from '../../../base/errors.ts'
+import { error, warning } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
-import { error, warning } from '../../../base/problems.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { parsePrinted, printing } from '../connect/read-files.ts'
 import type { KubeletConfig } from '../manifests/kubelet-config.ts'

@@ -1,7 +1,7 @@
 import { inBatches } from '../../../base/batches.ts'
 import { registriesFolder } from '../../../base/constants.ts'
 import type { Problem } from '../../../base/errors.ts'
-import { error, withoutRepeats } from '../../../base/problems.ts'
+import { error, withoutRepeats } from '../../../base/errors.ts'
 import { type ConvertStep, nodesIn, stoppedProblems } from '../../../core/plan/convert.ts'
 import { type HostNode, masterManifests } from '../../../core/plan/host-node.ts'
 import { declaredKubeletFlags, kubeletFolder } from '../../../kube/settings/kubelet.ts'

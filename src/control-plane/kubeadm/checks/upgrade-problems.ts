@@ -1,5 +1,5 @@
 import type { Problem } from '../../../base/errors.ts'
-import { error } from '../../../base/problems.ts'
+import { error } from '../../../base/errors.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
 import { compareVersions, etcdUpgradeError, minorOf } from '../../../core/plan/versions.ts'
 import type { EtcdView } from '../../../kube/etcd/view.ts'

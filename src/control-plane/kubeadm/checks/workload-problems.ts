@@ -1,5 +1,5 @@
 import type { Problem } from '../../../base/errors.ts'
-import { error, warning } from '../../../base/problems.ts'
+import { error, warning } from '../../../base/errors.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
 import type { DaemonSet, NetworkPolicy, PersistentVolume } from '../../../kube/api/objects.ts'

@@ -1,6 +1,6 @@
 import type { Problem } from '../../../base/errors.ts'
+import { error } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
-import { error } from '../../../base/problems.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { apiserverFolder } from '../../../kube/config/apiserver-files.ts'
 import { type ListedFile, type Listing, listFiles, type Wanted } from '../connect/list-files.ts'

@@ -1,6 +1,6 @@
 import { isIPv6 } from 'node:net'
 import type { Problem } from '../../../base/errors.ts'
-import { error } from '../../../base/problems.ts'
+import { error } from '../../../base/errors.ts'
 import { type HostNode, masterManifests } from '../../../core/plan/host-node.ts'
 import { sharesNetwork } from '../../../spec/cidr.ts'
 import { noProxyIn, usesProxy } from '../no-proxy.ts'

@@ -1,6 +1,6 @@
 import type { Problem } from '../../../base/errors.ts'
+import { error } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
-import { error } from '../../../base/problems.ts'
 import type { CarriedFile } from './master-files.ts'
 import type { Mount } from './static-pod.ts'
 

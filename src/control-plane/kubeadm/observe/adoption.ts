@@ -1,5 +1,5 @@
 import type { Problem } from '../../../base/errors.ts'
-import { error, warning } from '../../../base/problems.ts'
+import { error, warning } from '../../../base/errors.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
 import { tryRange } from '../../../spec/cidr.ts'
 import { clusterWithDefaults } from '../../../spec/defaults.ts'

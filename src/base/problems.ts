@@ -1,1 +1,0 @@
-export { blocker, error, warning, withoutRepeats } from './errors.ts'
