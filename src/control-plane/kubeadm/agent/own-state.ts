@@ -56,13 +56,13 @@ export interface MemberMemory {
   mountPoint: string
 }
 
-const memoryFormat: Format<MemberMemory> = jsonFormat(
+export const memberMemoryFormat: Format<MemberMemory> = jsonFormat(
   object<MemberMemory>({ generation: number, mountPoint: string }),
 )
 
 export async function readMemory(): Promise<MemberMemory | undefined> {
   const text = await readIfThere(paths.memberFile)
-  return text === undefined ? undefined : memoryFormat.tryParse(text, paths.memberFile)
+  return text === undefined ? undefined : memberMemoryFormat.tryParse(text, paths.memberFile)
 }
 
 /** mountinfo writes a space as \040. */
@@ -79,7 +79,7 @@ export async function remember(manifests: Manifests, generation: number): Promis
   const [mountPoint = '/'] = mountPoints()
     .filter((path) => paths.isWithin(folder, path))
     .sort((one, other) => other.length - one.length)
-  await writeIfChanged(paths.memberFile, memoryFormat.write({ generation, mountPoint }))
+  await writeIfChanged(paths.memberFile, memberMemoryFormat.write({ generation, mountPoint }))
 }
 
 /** A disk that is missing is not lost data, and a new member must not fill the disk beneath it. */

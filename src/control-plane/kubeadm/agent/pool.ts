@@ -25,7 +25,7 @@ const reportKey = (host: string): string => `${folder}hosts/${host}`
 /** `version` is the field of every format's own version. */
 type StoredReport = Omit<HostReport, 'version'> & { kubernetesVersion?: string | undefined }
 
-const reportFormat: Format<StoredReport> = jsonFormat(
+export const hostReportFormat: Format<StoredReport> = jsonFormat(
   object<StoredReport>({
     isStandingBy: boolean,
     unfit: optional(string),
@@ -38,7 +38,7 @@ const reportFormat: Format<StoredReport> = jsonFormat(
 )
 
 /** A record that came with a backup belongs to an earlier generation. */
-const recordFormat: Format<HealingRecord & { generation: number }> = jsonFormat(
+export const healingRecordFormat: Format<HealingRecord & { generation: number }> = jsonFormat(
   object<HealingRecord & { generation: number }>({
     generation: number,
     attempts: number,
@@ -126,13 +126,13 @@ export function poolObserver(self: string, addresses: readonly PoolAddress[]): P
       const { items } = await client.range(folder)
       const hosts = probes.map((host): PoolHost => {
         const { value, modRevision = 0 } = items.find(({ key }) => key === reportKey(host.name)) ?? {}
-        const found = value ? reportFormat.tryParse(value, reportKey(host.name)) : undefined
+        const found = value ? hostReportFormat.tryParse(value, reportKey(host.name)) : undefined
         const report = found && { ...found, version: found.kubernetesVersion }
         const isReporting = isRecent(host.name, modRevision) && report !== undefined
         return { name: host.name, member: describeMember(host, list), report, isReporting }
       })
       const stored = items.find(({ key }) => key === recordKey)
-      const record = stored && recordFormat.tryParse(stored.value, recordKey)
+      const record = stored && healingRecordFormat.tryParse(stored.value, recordKey)
       return {
         hosts,
         doubt:
@@ -146,13 +146,13 @@ export function poolObserver(self: string, addresses: readonly PoolAddress[]): P
         store: (next) =>
           client.putIfRevision(
             recordKey,
-            recordFormat.write({ ...next, generation }),
+            healingRecordFormat.write({ ...next, generation }),
             stored?.modRevision ?? 0,
           ),
       }
     },
     async report({ client }, { version, ...report }) {
-      const text = reportFormat.write({ ...report, kubernetesVersion: version })
+      const text = hostReportFormat.write({ ...report, kubernetesVersion: version })
       if (text === written.text && performance.now() - written.atMs < reportEveryMs) return
       await client.put(reportKey(self), text)
       written = { text, atMs: performance.now() }

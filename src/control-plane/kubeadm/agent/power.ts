@@ -35,7 +35,7 @@ interface StoredRecord {
   hosts: Record<string, PowerEntry>
 }
 
-const powerRecordFormat: Format<StoredRecord> = jsonFormat(
+export const powerRecordFormat: Format<StoredRecord> = jsonFormat(
   object<StoredRecord>({
     writer: string,
     hosts: mapOf(object<PowerEntry>({ phase: oneOf(...powerPhases), restarts: number })),
@@ -49,7 +49,7 @@ export async function ownControls(): Promise<ReadonlyMap<string, PowerControl>> 
 }
 
 /** What the keeper needs besides etcd. */
-interface Surroundings {
+interface PowerDependencies {
   host: Host
   api(): Promise<KubeApi>
   controls(): Promise<ReadonlyMap<string, PowerControl>>
@@ -58,7 +58,7 @@ interface Surroundings {
   nowMs(): number
 }
 
-const ownSurroundings = (): Surroundings => ({
+const ownSurroundings = (): PowerDependencies => ({
   host: localHost(),
   api: ownApi(inKubernetes('admin.conf')),
   controls: ownControls,
@@ -75,27 +75,27 @@ const ownSurroundings = (): Surroundings => ({
 export function powerKeeper(
   settings: AgentSettings,
   etcd: Pick<EtcdClient, 'get' | 'putIfRevision'>,
-  surroundings = ownSurroundings(),
+  dependencies = ownSurroundings(),
 ): (leadership: Leadership | undefined) => Promise<HealingNote[]> {
   const healing = healingOf(clusterIn(settings).spec)
-  const calls = fenceCalls(surroundings)
+  const calls = fenceCalls(dependencies)
   const refusals = new Map<string, number>()
   let last: { watch: PowerWatch; atMs: number; revision: number } | undefined
 
   return async (leadership) => {
     if (!leadership || !healing?.isEnabled) return []
-    const [controls, stored] = await Promise.all([surroundings.controls(), etcd.get(recordKey)])
+    const [controls, stored] = await Promise.all([dependencies.controls(), etcd.get(recordKey)])
     const { writer, hosts: entries = {} } = stored ? powerRecordFormat.parse(stored.value, recordKey) : {}
     const [record, revision] = [new Map(Object.entries(entries)), stored?.modRevision ?? 0]
     if (controls.size + record.size === 0) return []
     const hasOtherWriter = revision !== last?.revision && writer !== settings.node
     if (hasOtherWriter) calls.discardReadings()
-    const hosts = (await observeHosts(surroundings, controls, record)).map((host) => ({
+    const hosts = (await observeHosts(dependencies, controls, record)).map((host) => ({
       ...host,
       refusals: refusals.get(host.name) ?? 0,
       ...calls.of(host.name),
     }))
-    const [observation, atMs] = [{ leadership, hosts, record }, surroundings.nowMs()]
+    const [observation, atMs] = [{ leadership, hosts, record }, dependencies.nowMs()]
     const watch = advanceWatch(last?.watch, observation, atMs - (last?.atMs ?? atMs), hasOtherWriter)
     last = { watch, atMs, revision }
     const { record: next, steps, notes } = decidePower({ ...observation, ...watch, ...healing })
@@ -109,7 +109,7 @@ export function powerKeeper(
     }
     const taints = steps.filter(({ do: action }) => action === 'release' || action === 'restore')
     const failures = await inBatches(taints, requestsAtOnce, (step) =>
-      changeTaint(surroundings, step.host, step.do === 'release'),
+      changeTaint(dependencies, step.host, step.do === 'release'),
     )
     for (const { do: action, host } of steps) {
       const isRefused = action === 'release' && failures.flat().some((note) => note.host === host)
@@ -122,11 +122,11 @@ export function powerKeeper(
 const requestsAtOnce = 4
 
 async function observeHosts(
-  surroundings: Surroundings,
+  dependencies: PowerDependencies,
   controls: ReadonlyMap<string, PowerControl>,
   record: PowerRecord,
 ): Promise<Omit<PowerHost, 'refusals' | 'isCalling' | 'reading'>[]> {
-  const api = await surroundings.api()
+  const api = await dependencies.api()
   const nodes = await listPowerNodes(api)
   const releasing = nodes.filter(
     ({ name, taint }) => taint !== 'none' && record.get(name)?.phase === 'stopping',
@@ -138,7 +138,7 @@ async function observeHosts(
     nodes.map(async (node) => ({
       ...node,
       hasControl: controls.has(node.name),
-      answers: node.node === 'silent' && controls.has(node.name) && (await surroundings.kubeletAnswers(node)),
+      answers: node.node === 'silent' && controls.has(node.name) && (await dependencies.kubeletAnswers(node)),
       hasWorkloads: occupied.includes(node),
     })),
   )
@@ -155,7 +155,7 @@ async function observeHosts(
 
 /** @returns a note if it fails, for example because of a webhook. The next round tries again. */
 async function changeTaint(
-  { api, recordEvent }: Surroundings,
+  { api, recordEvent }: PowerDependencies,
   host: string,
   isOut: boolean,
 ): Promise<HealingNote[]> {
@@ -175,7 +175,7 @@ async function changeTaint(
 }
 
 /** Runs at most one call for each host, and keeps the answers. */
-function fenceCalls({ host, nowMs, recordEvent }: Surroundings) {
+function fenceCalls({ host, nowMs, recordEvent }: PowerDependencies) {
   const running = new Set<string>()
   let readings = new Map<string, PowerState & { atMs: number }>()
 
