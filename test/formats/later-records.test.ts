@@ -52,3 +52,18 @@ test('the manifests that a created cluster keeps are read whole, and newer ones 
   expect(await read(text)).toEqual([{ name: 'kube-proxy', isOn: true, ...withoutVersion(JSON.parse(text)) }])
   await expect(read(newerRecord)).rejects.toMatchObject({ code: 'format-too-new' })
 })
+
+test.each([
+  ['host', 'settingsFormat'],
+  ['report', 'hostReportFormat'],
+  ['healing', 'healingRecordFormat'],
+  ['member', 'memberMemoryFormat'],
+  ['power', 'powerRecordFormat'],
+  ['controls', 'controlsFormat'],
+  ['conversion', 'conversionFormat'],
+])('%s of hosts that heal keeps every field', async (name, formatName) => {
+  const format = await exportedAs(formatName)
+  const text = readFileSync(join(import.meta.dirname, `../fixtures/71eceb63/${name}.json`), 'utf8')
+
+  expect(JSON.parse(format.write(format.parse(text, name)))).toEqual(JSON.parse(text))
+})
