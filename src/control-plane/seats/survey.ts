@@ -62,7 +62,7 @@ export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Pr
     isPlaceholder: false,
     // It loads parts of the agent, which other commands do not need.
     checkRoom: async (sizeBytes, etcd) =>
-      (await import('./rebuild.ts')).checkRoom(at, observed, etcd, sizeBytes),
+      (await import('./room.ts')).checkRoom(at, observed, etcd, sizeBytes),
     canPreviewRoom: true,
     rebuild: (etcds, means) => nextGeneration(at, observed, etcds, means),
     resume: () => resumeAgents(observed),

@@ -4,7 +4,7 @@ import { untilClear } from '../../base/until.ts'
 import { type ApiClient, apiClient, apiTarget, type HttpAnswer, type KubeconfigSource } from './api-client.ts'
 import { nowMs } from './clock.ts'
 
-interface LoadOptions {
+export interface LoadOptions {
   kubeconfig: KubeconfigSource
   context?: string
   /** Default 20. */
@@ -40,6 +40,7 @@ export interface LoadSnapshot {
   sent: number
   acknowledged: number
   failed: number
+  inFlight: number
   /** Number of successful writes in a row up to now. */
   inARow: number
   /** Includes the current gap. */
@@ -127,7 +128,7 @@ export function runSchedule(
       const answer = await send(name)
       const error =
         answer.status === 201 ? undefined : `status ${answer.status}: ${answer.body.slice(0, 200)}`
-      note({ ...base, endedMs: nowMs(), status: answer.status, error })
+      note({ ...base, endedMs: nowMs(), status: answer.status, ...(error ? { error } : {}) })
     } catch (error) {
       note({ ...base, endedMs: nowMs(), error: messageOf(error) })
     }
@@ -162,6 +163,7 @@ export function runSchedule(
       sent,
       acknowledged: acknowledgedCount,
       failed: records.length - acknowledgedCount,
+      inFlight: underWay.size,
       inARow,
       longestGapMs: result ? longestGapMs : Math.max(longestGapMs, nowMs() - lastSuccessMs),
       records,
