@@ -187,6 +187,8 @@ function whyQueued(situation: PowerSituation, host: PowerHost): string | undefin
       (one) => one !== host && one.hasControl && votes(one) === votes(host) && isSilent(leadership, one),
     )
     .filter((one) => mayBeOff(record.get(one.name)) || isBooting(situation, one))
+    // A host that cannot be switched must not keep the others waiting for ever.
+    .filter((one) => silentMs(situation, one) < situation.afterMs + 2 * situation.bootMs + releaseTimeoutMs)
   const limit = votes(host) ? 1 : Math.max(1, Math.floor(workersIn(situation).length / 3))
   if (taken.length < limit) return undefined
   return `${votes(host) ? 'masters' : 'workers'} are restarted ${limit} at a time`
@@ -218,13 +220,16 @@ function whileStopping(situation: PowerSituation, host: PowerHost, entry: PowerE
       return { text: 'it is off; once its pods and volumes are gone, it is switched on', inMs }
     // A voter may yet save the quorum.
     const isHopeless = entry.restarts >= mostRestarts && !situation.leadership.voters.includes(host.name)
-    return isHopeless ? { entry: { ...entry, phase: 'off' } } : switchOn
+    return isHopeless || host.isCordoned ? { entry: { ...entry, phase: 'off' } } : switchOn
   })
 }
 
 function whileStarting(host: PowerHost, entry: PowerEntry): Verdict {
   const text = 'it is being switched on'
-  return withState(host, { text }, (state) =>
-    state === 'on' ? { entry: { ...entry, phase: 'started' } } : { do: 'switch-on', entry, text },
-  )
+  return withState(host, { text }, (state) => {
+    if (state === 'on') return { entry: { ...entry, phase: 'started' } }
+    // Someone may have their hands in it.
+    if (host.isCordoned && host.taint !== 'none') return { entry: { ...entry, phase: 'off' } }
+    return { do: 'switch-on', entry, text }
+  })
 }

@@ -58,7 +58,7 @@ interface PowerDependencies {
   nowMs(): number
 }
 
-const ownSurroundings = (): PowerDependencies => ({
+const ownDependencies = (): PowerDependencies => ({
   host: localHost(),
   api: ownApi(inKubernetes('admin.conf')),
   controls: ownControls,
@@ -75,19 +75,24 @@ const ownSurroundings = (): PowerDependencies => ({
 export function powerKeeper(
   settings: AgentSettings,
   etcd: Pick<EtcdClient, 'get' | 'putIfRevision'>,
-  dependencies = ownSurroundings(),
+  dependencies = ownDependencies(),
 ): (leadership: Leadership | undefined) => Promise<HealingNote[]> {
   const healing = healingOf(clusterIn(settings).spec)
   const calls = fenceCalls(dependencies)
   const refusals = new Map<string, number>()
+  /** Most clusters have no power control, and need not ask etcd about it again. */
+  let isUnused = false
   let last: { watch: PowerWatch; atMs: number; revision: number } | undefined
 
   return async (leadership) => {
     if (!leadership || !healing?.isEnabled) return []
-    const [controls, stored] = await Promise.all([dependencies.controls(), etcd.get(recordKey)])
+    const controls = await dependencies.controls()
+    if (controls.size === 0 && isUnused) return []
+    const stored = await etcd.get(recordKey)
     const { writer, hosts: entries = {} } = stored ? powerRecordFormat.parse(stored.value, recordKey) : {}
     const [record, revision] = [new Map(Object.entries(entries)), stored?.modRevision ?? 0]
-    if (controls.size + record.size === 0) return []
+    isUnused = controls.size + record.size === 0
+    if (isUnused) return []
     const hasOtherWriter = revision !== last?.revision && writer !== settings.node
     if (hasOtherWriter) calls.discardReadings()
     const hosts = (await observeHosts(dependencies, controls, record)).map((host) => ({

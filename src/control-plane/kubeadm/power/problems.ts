@@ -52,13 +52,30 @@ export async function powerProblems(
       .filter(({ name }) => answering.has(name))
       .map(({ name, address }) => inspect(name, hostOf(name, address), agents)),
   )
-  const problems = await inBatches(targets, hostsAtOnce, async (target) => {
+  const check = async (target: Target): Promise<Problem[]> => {
     const others = switchers.filter(({ name }) => name !== target.name)
     const found = agentProblems(target, others)
     return found.length > 0 ? found : controllerProblems(target, others)
-  })
+  }
+  // Virtual machines usually share an account, which a wrong password for each of them would lock.
+  const accounts = [...Map.groupBy(targets, accountOf).values()]
+  const ofFirst = await inBatches(accounts, hostsAtOnce, async ([first]) => (first ? check(first) : []))
+  const isRefused = (at: number): boolean =>
+    ofFirst[at]?.some(({ severity }) => severity === 'error') ?? false
+  const others = accounts.flatMap((sharing, at) => (isRefused(at) ? [] : sharing.slice(1)))
+  const problems = [...ofFirst, ...(await inBatches(others, hostsAtOnce, check))]
   return withoutRepeats([...problems.flat(), ...(mastersAmong(hosts).length === 1 ? [singleMaster] : [])])
 }
+
+const accountOf = ({ control: { agent, options, password } }: Target): string =>
+  JSON.stringify([
+    agent,
+    options['ip'],
+    options['ipport'],
+    options['auth_url'],
+    options['username'],
+    password,
+  ])
 
 const singleMaster = warning(
   'cluster.spec.hosts',
