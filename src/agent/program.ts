@@ -6,6 +6,12 @@ export const print = (line: string): void => void process.stdout.write(`${line}\
 
 export const printAnswer = (answer: string): void => void process.stdout.write(answer)
 
+/** Answers another program, which goes by the exit code. */
+export function printVerdict(isYes: boolean, line: string): void {
+  print(line)
+  process.exitCode = isYes ? 0 : 1
+}
+
 /** Why each part waits. */
 export const waiting: Record<string, string> = {}
 

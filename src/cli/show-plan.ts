@@ -63,7 +63,7 @@ function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, state: Plan
 
 function markOf({ action }: PlanStep, colours: Colours): string {
   if (/^(delete|remove|terminate|retire)/.test(action)) return colours.red('-')
-  return /^(replace|upgrade|uncordon|store)/.test(action) ? colours.yellow('~') : colours.green('+')
+  return /^(replace|reboot|upgrade|uncordon|store)/.test(action) ? colours.yellow('~') : colours.green('+')
 }
 
 /** Machines that the plan leaves unchanged because it replaces none. */

@@ -10,6 +10,7 @@ import { readSources } from '../read-input.ts'
 import { planOrApply } from '../show-plan.ts'
 import { registerAdopt, registerRelease } from './adopt.ts'
 import { registerConvert } from './convert.ts'
+import { registerReboot } from './reboot.ts'
 
 const examples = `
 To create a cluster on hosts, list them in a file and run \`holdfast create -f FILE\`.
@@ -19,6 +20,7 @@ Examples:
   holdfast host convert shop --masters a,b,c         Show how one master becomes three
   holdfast host check shop                           Examine the hosts of a cluster
   holdfast host check -f farm.yaml                   The same before you create it
+  holdfast host reboot --all                         Show how all hosts reboot in turn
   holdfast host reset host-d                         Show how a host leaves its cluster
   holdfast host gone host-d --yes                    Remove a host that is lost
   holdfast host replace host-c host-d                Show how host-d becomes a master instead`
@@ -28,6 +30,7 @@ export function registerHost(program: CliCommand, cli: Cli): void {
   registerAdopt(host, cli)
   registerConvert(host, cli)
   registerCheck(host, cli)
+  registerReboot(host, cli)
   registerRemoval(host, cli, 'reset', 'Remove a host from its cluster and clean it up.')
   registerRemoval(host, cli, 'gone', 'Remove a host that is lost for good.')
   registerRemoval(host, cli, 'replace', 'Remove a host, and let another one take its place.')

@@ -26,7 +26,7 @@ export async function checkHosts(operation: Operation, cluster: ClusterSpec): Pr
   return examineHosts(openAccess(name, hostsOf(cluster), operation), cluster)
 }
 
-function hostsOf({ metadata, spec }: ClusterSpec) {
+export function hostsOf({ metadata, spec }: ClusterSpec) {
   if (spec.hosts) return spec.hosts
   throw new HoldfastError('not-on-hosts', `The machines of ${metadata.name} are not existing hosts`, {
     remedy: 'This command is for clusters with `cloud: hosts`.',
@@ -129,7 +129,7 @@ function rolesWithout(
   return { masters, spares: spares.map(({ name }) => name) }
 }
 
-async function clusterWith(
+export async function clusterWith(
   { store }: Operation,
   name: string,
   given: string | undefined,

@@ -64,6 +64,9 @@ export const keys = {
   rebuilt: (cluster: string) => `${cluster}/rebuilt.json`,
   /** How existing hosts were before the last `convert`. */
   conversion: (cluster: string) => `${cluster}/conversion.json`,
+  /** Exists until a `host reboot` has finished. */
+  reboot: (cluster: string, request: string) => `${cluster}/reboots/${request}.json`,
+  reboots: (cluster: string) => `${cluster}/reboots/`,
   /** Exists while a drill may have left a fault or a namespace. */
   drill: (cluster: string) => `${cluster}/drill.json`,
   /** The home of the local cloud that has its machines. */

@@ -66,10 +66,15 @@ export const describeRun = ({ fromMs, toMs, count, reason }: FailedRun): string 
 let count = 0
 
 /**
- * Writes ten ConfigMaps a second, each on a connection of its own with a time limit and no
- * retry; a 201 counts as acknowledged. What was acknowledged must be there at the end.
+ * Writes ten ConfigMaps a second, each on a connection of its own with a time limit; a 201 counts as acknowledged. What was
+ * acknowledged must be there at the end.
+ * @param retriesOnce repeats a failed request after a second, as client-go does with those that it retries
  */
-export async function startWriter(target: Target, timeoutMs = 1_000): Promise<Writer> {
+export async function startWriter(
+  target: Target,
+  timeoutMs = 1_000,
+  { retriesOnce = false } = {},
+): Promise<Writer> {
   const namespace = `writes-${process.pid}-${Date.now()}-${count++}`
   const path = `/api/v1/namespaces/${namespace}/configmaps`
   await ensure(target, '/api/v1/namespaces', {
@@ -98,10 +103,15 @@ export async function startWriter(target: Target, timeoutMs = 1_000): Promise<Wr
   const write = async (name: string): Promise<void> => {
     const body = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name }, data: { name } }
     const sentMs = Date.now()
-    const reason = await call(target, 'POST', path, body, timeoutMs).then(
-      (answer) => (answer.status === 201 ? undefined : `${answer.status} ${answer.body.slice(0, 200)}`),
-      (error: Error) => (error.name === 'AbortError' ? `no answer within ${timeoutMs} ms` : error.message),
-    )
+    const send = (...accepted: number[]) =>
+      call(target, 'POST', path, body, timeoutMs).then(
+        (answer) =>
+          accepted.includes(answer.status) ? undefined : `${answer.status} ${answer.body.slice(0, 200)}`,
+        (error: Error) => (error.name === 'AbortError' ? `no answer within ${timeoutMs} ms` : error.message),
+      )
+    const first = await send(201)
+    // The first attempt may have created it.
+    const reason = first !== undefined && retriesOnce ? await sleep(1_000).then(() => send(201, 409)) : first
     if (reason !== undefined) return void failures.push({ sentMs, reason })
     acknowledged.add(name)
     if (Date.now() - sentMs > 1_000) slowAtMs.push(sentMs)

@@ -10,6 +10,7 @@ import { readFiles, writeFiles } from './files.ts'
 import { freezePodNetwork } from './freeze-network.ts'
 import { printAddon, pullImages } from './kubeadm.ts'
 import { endApiserver, forgetMaster, prepareMaster, startMember, startPods } from './master.ts'
+import { rebootMaster } from './reboot.ts'
 import {
   checkRoom,
   discardData,
@@ -21,6 +22,7 @@ import {
   snapshotData,
   stopControlPlane,
 } from './recovery.ts'
+import { workingComponents } from './restart.ts'
 import { applySettings, forgetSettings, takeBackSettings } from './settings.ts'
 import { joinEtcd, keepSpareManifests, standBy, startControlPlane } from './spare.ts'
 
@@ -59,6 +61,8 @@ export const tasks = {
   'forget-settings': alone(forgetSettings),
   'drain-apiserver': drainApiserver,
   'end-drain': endDrain,
+  'reboot-master': alone(rebootMaster),
+  'working-components': workingComponents,
   'follow-marks': followMarks,
   'move-pods': alone(movePods),
   backup: takeBackup,

@@ -1,0 +1,90 @@
+import { InvalidArgumentError } from 'commander'
+import { InvalidInputError } from '../../base/errors.ts'
+import type { MaxUnavailable } from '../../core/plan/max-unavailable.ts'
+import type { CliCommand } from '../command.ts'
+import type { Cli } from '../context.ts'
+import { drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
+import { durationMs, flagWords, maxUnavailableOption } from '../options.ts'
+import { planOrApply } from '../show-plan.ts'
+import type { ChangeFlags } from './change.ts'
+
+const examples = `
+Workers go first, then the masters one at a time. If it halts, run it again to continue.
+
+Examples:
+  holdfast host reboot host-d                        Show the plan for one host
+  holdfast host reboot --all --if-needed --yes       Reboot the hosts that ask for it
+  holdfast host reboot --all --max-unavailable 25% --patch 'apt-get update && apt-get -y upgrade' --yes`
+
+interface RebootFlags extends ChangeFlags {
+  all?: boolean
+  patch?: string
+  ifNeeded?: boolean
+  maxUnavailable?: MaxUnavailable
+}
+
+export function registerReboot(host: CliCommand, cli: Cli): void {
+  const command = host
+    .subcommand('reboot [HOST...]', 'Drain, patch and reboot hosts while the cluster runs.', examples)
+    .option('--all', 'every node of the cluster')
+    .option(
+      '--patch <command>',
+      'a shell command that runs as root on each host after its drain',
+      patchCommand,
+    )
+    .option('--if-needed', 'reboot only hosts that have /var/run/reboot-required, after the patch')
+    .addOption(maxUnavailableOption())
+  withDrainOptions(command)
+    .option(
+      '--validation-timeout <duration>',
+      'how long to wait for each host to return (default: 15m)',
+      durationMs,
+    )
+    .withOutput()
+    .option('-y, --yes', 'carry out the plan')
+    .run(async (options: RebootFlags, hosts: string[]) => {
+      const { all = false, patch, ifNeeded = false, maxUnavailable } = options
+      const [first] = hosts
+      if (all === (first !== undefined))
+        throw new InvalidInputError('Which hosts should reboot?', [], 'Either name them, or use --all.')
+      const [{ rebootHosts }, { clusterWith }] = await Promise.all([
+        import('../../operations/hosts/reboot.ts'),
+        import('../../operations/hosts/hosts.ts'),
+      ])
+      await planOrApply(cli, options, async (operation, carryOut) => {
+        const cluster =
+          first === undefined || cli.givenName(undefined, options) !== undefined
+            ? await cli.clusterName(undefined, options)
+            : (await clusterWith(operation, first, undefined)).cluster
+        const plan = await rebootHosts(operation, cluster, {
+          hosts: all ? undefined : [...new Set(hosts)],
+          patch,
+          ifNeeded,
+          maxUnavailable,
+          backWithinMs: options.validationTimeout,
+          drain: drainSettings(options),
+          carryOut,
+        })
+        return { ...plan, isComplete: !plan.mayBeIncomplete, command: commandOf(cluster, hosts, options) }
+      })
+    })
+}
+
+/** An unset variable in a script must not turn a patch into a plain reboot. */
+function patchCommand(text: string): string {
+  if (text.trim() === '')
+    throw new InvalidArgumentError('It is empty. To reboot without a patch, leave it out.')
+  return text
+}
+
+function commandOf(cluster: string, hosts: readonly string[], options: RebootFlags): string {
+  const { all, patch, ifNeeded, maxUnavailable } = options
+  const flags = flagWords({
+    all,
+    cluster,
+    patch: patch && `'${patch.replaceAll("'", `'\\''`)}'`,
+    'if-needed': ifNeeded,
+    'max-unavailable': maxUnavailable,
+  })
+  return `${['host reboot', ...hosts].join(' ')}${flags}${drainWords(options)} --yes`
+}

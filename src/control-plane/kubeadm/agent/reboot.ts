@@ -1,0 +1,95 @@
+import { readFile } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { command } from '../../../agent/command.ts'
+import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
+import { printVerdict } from '../../../agent/program.ts'
+import { messageOf } from '../../../base/errors.ts'
+import { type Voter, whyNeeded } from '../../../core/quorum/may-reboot.ts'
+import { kubeApi } from '../../../kube/api/api.ts'
+import { type EtcdMember, etcdClient } from '../../../kube/etcd/client.ts'
+import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
+import { apiPortIn, hostIn } from '../manifests/static-pod.ts'
+import { gatewayUnit, inKubernetes, operatorLockFile } from '../paths.ts'
+import { rebootCommand } from '../reboot/command.ts'
+import { ownMember } from './etcd.ts'
+import { isActive, ownManifests, restartApiserver } from './static-pods.ts'
+
+/** Another master takes the shared address within this time. */
+const takeOverMs = 2_000
+const timeoutMs = 5_000
+
+/**
+ * Sends this master's clients to the others while its network and etcd still work, and reboots it. Otherwise the Service
+ * `kubernetes` could keep its address, and the shutdown would wait up to a minute for the apiserver's watches.
+ */
+export async function rebootMaster(): Promise<void> {
+  const hasGateway = await isActive(gatewayUnit)
+  const units = [...(hasGateway ? [gatewayUnit] : []), 'kubelet']
+  try {
+    await command('systemctl', ['stop', ...units])
+    if (hasGateway) await sleep(takeOverMs)
+    // Without kubelet, it does not start again.
+    await restartApiserver()
+    const [program, ...words] = rebootCommand(units)
+    await command(program, words)
+  } catch (error) {
+    await command('systemctl', ['start', ...units])
+    throw error
+  }
+}
+
+/** For other programs that reboot hosts, such as kured. Exits with 0 only if the API works without this host. */
+export async function answerMayReboot(): Promise<void> {
+  const reason = await prepareReboot().catch(messageOf)
+  if (reason === undefined) printVerdict(true, 'This host may reboot.')
+  else printVerdict(false, `This host must not reboot: ${reason}`)
+}
+
+/** Hands over the lead of etcd. @returns why this host must stay, if so */
+async function prepareReboot(): Promise<string | undefined> {
+  const { etcd, 'kube-apiserver': apiserver } = ownManifests()
+  if (!etcd && !apiserver) return undefined
+  if (await isLocked()) return 'an operator is changing the cluster'
+  const own = await ownMember()
+  try {
+    const [{ memberId }, { members }] = await Promise.all([own.status(), own.memberList()])
+    const voters = await Promise.all(members.filter(({ isLearner }) => !isLearner).map(observeVoter))
+    const self = voters.find(({ id }) => id === memberId)
+    const reason = self ? whyNeeded(voters, self.name) : 'its member of etcd does not vote yet'
+    const successor = voters.find((one) => one !== self && one.serves && one.isReady)
+    if (!reason && successor && (await own.status()).leaderId === memberId) await own.moveLeader(successor.id)
+    return reason
+  } finally {
+    own.close()
+  }
+}
+
+const succeeds = (attempt: Promise<unknown>): Promise<boolean> =>
+  attempt.then(
+    () => true,
+    () => false,
+  )
+
+const isLocked = async (): Promise<boolean> =>
+  !(await succeeds(command('flock', ['--shared', '--nonblock', operatorLockFile, 'true'])))
+
+/** A master's load balancer lets other nodes through to the apiserver on that master. */
+async function observeVoter({
+  id,
+  name,
+  clientUrls: [url = ''],
+}: EtcdMember): Promise<Voter & { id: string }> {
+  if (!url) return { id, name: id, serves: false, isReady: false }
+  const file = inKubernetes('admin.conf')
+  const { ca = '', cert = '', key = '' } = parseKubeconfig(await readFile(file, 'utf8'), file)
+  const server = `https://${hostIn(url)}:${apiPortIn(ownManifests())}`
+  const api = kubeApi({ server, serverName: 'kubernetes', ca, cert, key, timeoutMs })
+  const member = etcdClient({ ...(await readEtcdClientPki()), endpoints: [url], timeoutMs })
+  const [serves, isReady] = await Promise.all([
+    succeeds(member.memberList({ linearizable: true })),
+    succeeds(api.rawGet('/readyz')),
+  ])
+  api.close()
+  member.close()
+  return { id, name, serves, isReady }
+}

@@ -1,0 +1,73 @@
+import { messageOf } from '../../../base/errors.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import type { HostNode } from '../../../core/plan/host-node.ts'
+import { isMasterHost, type RebootCluster, type RebootNode } from '../../../core/plan/reboot.ts'
+import { kubeApi } from '../../../kube/api/api.ts'
+import type { Access } from '../connect/access.ts'
+import { parsePrinted, printing } from '../connect/read-files.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
+import { operatorLockFile } from '../paths.ts'
+
+export type RebootObservation = Omit<ObservedCluster, 'nodes'> & RebootCluster
+
+/** Also asks each master's own apiserver. @throws HoldfastError `no-master` */
+export async function observeForReboot(access: Access): Promise<RebootObservation> {
+  const observed = await access.observe()
+  const { etcd, facts } = observed
+  const leaderId = etcd.statuses.find(({ serves }) => serves)?.status?.leaderId
+  const nodes = await Promise.all(
+    observed.nodes.map(
+      async (node): Promise<RebootNode> => ({
+        ...node,
+        apiserverError:
+          isMasterHost(node) && !node.unreachable
+            ? await askIfReady(access, node).catch(messageOf)
+            : undefined,
+        leads: leaderId !== undefined && node.memberId === leaderId,
+        installedKubelet: facts.get(node.name)?.kubeletVersion,
+      }),
+    ),
+  )
+  const strays = etcd.members.filter(({ id }) => !nodes.some(({ memberId }) => memberId === id))
+  return { ...observed, nodes, strayMembers: strays.map(({ id, name }) => name || id) }
+}
+
+async function askIfReady({ apiserverOn, hostOf }: Access, node: HostNode): Promise<undefined> {
+  const api = kubeApi(await apiserverOn(hostOf(node.name, node.internalIp)))
+  await api.rawGet('/readyz', { timeoutMs: 5_000 }).finally(() => api.close())
+  return undefined
+}
+
+/** A host since it last started. */
+export interface Boot {
+  /** Differs after each reboot, also in a container, and does not depend on the clock. */
+  id: string
+  /** What kubelet reports as its node's `bootID`. */
+  kernelId: string
+  isStopping: boolean
+  /** A package has asked for a reboot. */
+  isRebootRequired: boolean
+  /** An operator holds the cluster's lock on this host. */
+  isLocked: boolean
+}
+
+const script = `${printing}
+text kernel "$(cat /proc/sys/kernel/random/boot_id)"
+text init "$(sed 's/.*) //' /proc/1/stat | cut -d ' ' -f 20)"
+text system "$(systemctl is-system-running)"
+text required "$(ls /var/run/reboot-required 2>/dev/null)"
+text locked "$(flock --shared --nonblock ${operatorLockFile} true || echo yes)"`
+
+export async function readBoot(host: Host): Promise<Boot> {
+  const printed = parsePrinted((await host.run(['sh', '-c', script], { timeoutMs: 20_000 })).stdout)
+  const [kernelId, initStart] = [printed.get('kernel'), printed.get('init')]
+  // Programs may be killed one by one while the host shuts down.
+  if (!kernelId || !initStart) throw new Error(`${host.name} does not tell when it started`)
+  return {
+    id: `${kernelId} ${initStart}`,
+    kernelId,
+    isStopping: printed.get('system') === 'stopping',
+    isRebootRequired: printed.has('required'),
+    isLocked: printed.has('locked'),
+  }
+}

@@ -1,0 +1,124 @@
+import { HoldfastError } from '../../../base/errors.ts'
+import {
+  isKubeletReplaced,
+  isMasterHost,
+  kubeletRemedy,
+  type RebootNode,
+  survivesReboot,
+} from '../../../core/plan/reboot.ts'
+import { readInstallation } from '../observe/installation.ts'
+import { drain, uncordonHosts } from '../steps/drain.ts'
+import { handOver } from '../steps/members.ts'
+import { whileDrained } from '../steps/settings.ts'
+import { type ConnectedNode, connected, type StepContext } from '../steps/step-context.ts'
+import { rebootCommand } from './command.ts'
+import { type RebootObservation, readBoot } from './observe.ts'
+import { runPatch, unheldPackages, untilNoPatchRuns } from './patch.ts'
+import type { Turns } from './record.ts'
+import { untilBack } from './until-back.ts'
+
+/** The context of one host's turn. */
+export interface RebootContext extends StepContext {
+  patch: string | undefined
+  ifNeeded: boolean
+  backWithinMs: number
+  turns: Turns
+  /**
+   * Observes the cluster until this host may be disturbed.
+   * @param timeoutMs 0 observes it once
+   * @throws HoldfastError `cluster-incomplete`
+   */
+  untilSafe(timeoutMs?: number): Promise<RebootObservation>
+  warn(message: string): void
+}
+
+/** One host's turn. Each stage is recorded before it begins, so a killed command continues there. */
+export async function rebootHost(
+  context: RebootContext,
+  planned: RebootObservation,
+  node: RebootNode,
+): Promise<void> {
+  const { turns, patch, backWithinMs: timeoutMs } = context
+  const one = connected(context, node)
+  const { stage, boot: formerBoot } = turns.of(node.name) ?? {}
+  if (stage === 'rebooting' && (await hasLeftBoot(one, formerBoot))) {
+    // The load balancers may still avoid its apiserver, and this ends that.
+    await withoutClients(context, planned, node, () => untilBack(context, one, { formerBoot, timeoutMs }))
+  } else {
+    await context.untilSafe()
+    // The pods of a cluster's only node have nowhere to go.
+    if (planned.nodes.length > 1) await drain(context, node.name)
+    if (patch !== undefined && stage !== 'rebooting') await patchHost(context, one, patch)
+    const isNeeded = !context.ifNeeded || (await readBoot(one.host)).isRebootRequired
+    await (isNeeded ? reboot(context, one) : untilBack(context, one, { timeoutMs }))
+  }
+  await uncordonHosts(context, [node.name])
+  await turns.set(node.name, { stage: 'finished' })
+}
+
+const hasLeftBoot = ({ host }: ConnectedNode, former: string | undefined): Promise<boolean> =>
+  readBoot(host).then(
+    ({ id, isStopping }) => id !== former || isStopping,
+    () => true,
+  )
+
+/** @throws HoldfastError `patch-failed` */
+async function patchHost(
+  context: RebootContext,
+  { node, host }: ConnectedNode,
+  patch: string,
+): Promise<void> {
+  const { name, versions: [running = ''] = [] } = node
+  await untilNoPatchRuns(host)
+  // A patch may restart containerd, and the drain may have taken long.
+  await context.untilSafe()
+  const { kubelet = running, held: stillHeld = [] } = context.turns.of(name) ?? {}
+  const held = [...new Set([...stillHeld, ...(await unheldPackages(host))])]
+  await context.turns.set(name, { stage: 'patching', kubelet, held })
+  const { programs: before } = await readInstallation(host)
+  context.progress('the patch runs')
+  await runPatch(host, patch, held)
+  const { programs: after } = await readInstallation(host)
+  for (const program of ['kubeadm', 'kubectl', 'kubelet'] as const)
+    if (before[program] !== after[program])
+      context.warn(
+        `The patch changed ${program} on ${name} from ${before[program] ?? 'none'} to ${after[program] ?? 'none'}`,
+      )
+  const { version } = await context.untilSafe()
+  if (!isKubeletReplaced({ ...node, installedKubelet: after.kubelet }, kubelet, version)) return
+  throw new HoldfastError(
+    'patch-failed',
+    `The patch replaced kubelet ${kubelet}, so ${name} was not rebooted`,
+    {
+      remedy: `${kubeletRemedy(kubelet)} Then keep the patch away from the packages of Kubernetes.`,
+    },
+  )
+}
+
+async function reboot(context: RebootContext, one: ConnectedNode): Promise<void> {
+  const { node, host } = one
+  const observed = await context.untilSafe()
+  const hasPeers = isMasterHost(node) && survivesReboot(observed)
+  const now = observed.nodes.find(({ name }) => name === node.name)
+  if (hasPeers && now?.leads) await handOver(context, observed, now)
+  if (isMasterHost(node)) await context.agents.install(host)
+  await withoutClients(context, observed, node, async () => {
+    if (hasPeers) await context.untilSafe(0)
+    const { id: formerBoot } = await readBoot(host)
+    await context.turns.set(node.name, { stage: 'rebooting', boot: formerBoot })
+    context.progress('it reboots')
+    await (isMasterHost(node) ? context.agents.run(host, 'reboot-master') : host.run(rebootCommand()))
+    await untilBack(context, one, { formerBoot, timeoutMs: context.backWithinMs })
+  })
+}
+
+/** Load balancers send no new connections to a master during the action, if others can take them. */
+function withoutClients(
+  context: StepContext,
+  observed: RebootObservation,
+  { name }: RebootNode,
+  action: () => Promise<void>,
+): Promise<void> {
+  const master = observed.nodes.find((node) => node.name === name && isMasterHost(node))
+  return master && survivesReboot(observed) ? whileDrained(context, observed, master, action) : action()
+}

@@ -1,0 +1,229 @@
+import type { Problem } from '../../base/errors.ts'
+import { andList } from '../../spec/nearest.ts'
+import { whyNeeded } from '../quorum/may-reboot.ts'
+import type { RebootStep } from '../steps.ts'
+import { stoppedProblems } from './convert.ts'
+import type { HostNode } from './host-node.ts'
+import { inParallel, type MaxUnavailable, workersAtOnce } from './max-unavailable.ts'
+import { compareVersions } from './versions.ts'
+
+/** The decisions of `host reboot`. Roles are those that hosts have now, whatever is declared. All of them are pure. */
+
+export interface RebootNode extends HostNode {
+  /** Why its own apiserver is not ready. */
+  apiserverError?: string | undefined
+  leads?: boolean
+  /** The kubelet that would start at its next boot. */
+  installedKubelet?: string | undefined
+}
+
+export interface RebootCluster {
+  nodes: readonly RebootNode[]
+  /** Members of etcd that belong to no node. */
+  strayMembers: readonly string[]
+}
+
+export interface RebootRequest {
+  /** The hosts that still have to take their turn. */
+  due: readonly string[]
+  /** Those of them that an interrupted command has told to reboot. */
+  rebooting: readonly string[]
+  hasPatch: boolean
+  ifNeeded: boolean
+  maxUnavailable?: MaxUnavailable | undefined
+}
+
+export interface RebootPlan {
+  steps: RebootStep[]
+  problems: Problem[]
+  /** Hosts that are down already. They hold up no other host until they have had their turn. */
+  excused: string[]
+}
+
+/** A master that does not answer shows no manifests, and one whose etcd is unknown shows no member. */
+export const isMasterHost = ({ member, manifests }: HostNode): boolean =>
+  member !== undefined || manifests.includes('kube-apiserver')
+
+const votersOf = ({ nodes }: RebootCluster): RebootNode[] => nodes.filter(({ member }) => member === 'voter')
+
+/** With fewer voters, etcd has no quorum while one of them is away. */
+export const survivesReboot = (cluster: RebootCluster): boolean => votersOf(cluster).length >= 3
+
+const notVoting = 'it has a control plane, but no member of etcd that votes'
+
+function whyDown(node: RebootNode): string | undefined {
+  if (node.unreachable) return `it cannot be reached: ${node.unreachable}`
+  if (isMasterHost(node) && node.member !== 'voter') return notVoting
+  if (node.memberError) return `in etcd, ${node.memberError}`
+  if (node.apiserverError) return `its apiserver is not ready: ${node.apiserverError}`
+  return node.notReady && `its node is not ready: ${node.notReady}`
+}
+
+/** The order of the turns. What is down goes first, because that costs nothing. The leader goes last, so it hands over once. */
+const ranks = { rebooting: 0, down: 1, worker: 2, gateway: 3, follower: 4, leader: 5 } as const
+
+function rankOf(node: RebootNode, { rebooting }: RebootRequest): number {
+  if (rebooting.includes(node.name)) return ranks.rebooting
+  if (whyDown(node)) return ranks.down
+  if (isMasterHost(node)) return node.leads && !node.isDrained ? ranks.leader : ranks.follower
+  return node.gateway?.kind === 'nginx' ? ranks.gateway : ranks.worker
+}
+
+export function planReboots(cluster: RebootCluster, request: RebootRequest): RebootPlan {
+  const { nodes } = cluster
+  // A drain that was interrupted continues before another one begins.
+  const due = nodes
+    .filter(({ name }) => request.due.includes(name))
+    .toSorted((one, other) => Number(!one.isDrained) - Number(!other.isDrained))
+  const size = workersAtOnce(nodes.filter((node) => !isMasterHost(node)).length, request.maxUnavailable)
+  const steps = Object.values(ranks).flatMap((rank) =>
+    inParallel(
+      due.filter((node) => rankOf(node, request) === rank).map((node) => stepOf(cluster, node, request)),
+      size,
+      ({ votersMeanwhile }) => votersMeanwhile === undefined,
+    ),
+  )
+  return {
+    steps,
+    problems: [
+      ...request.due.filter((name) => !nodes.some((node) => node.name === name)).map(notNode),
+      ...(steps.length > 0 ? clusterProblems(cluster, request) : []),
+      ...due.flatMap((node) => ownProblems(cluster, node, request)),
+    ],
+    excused: nodes.filter((node) => rankOf(node, request) <= ranks.down).map(({ name }) => name),
+  }
+}
+
+function stepOf(cluster: RebootCluster, node: RebootNode, request: RebootRequest): RebootStep {
+  const { hasPatch, ifNeeded, rebooting } = request
+  const voters = votersOf(cluster).length
+  const work = hasPatch ? `drain, patch and reboot${ifNeeded ? ' if needed' : ''}` : 'drain and reboot'
+  return {
+    action: 'reboot-host',
+    nodes: [node.name],
+    where: `${isMasterHost(node) ? 'master' : 'node'} ${node.name}`,
+    reason: rebooting.includes(node.name) ? 'its reboot has not finished' : work,
+    votersAfter: voters,
+    ...(isMasterHost(node) && { votersMeanwhile: voters - 1 }),
+  }
+}
+
+const problemOf =
+  (severity: Problem['severity']) =>
+  (name: string, message: string, remedy: string): Problem => ({
+    severity,
+    path: `nodes.${name}`,
+    message,
+    remedy,
+  })
+const [error, warning] = [problemOf('error'), problemOf('warning')]
+
+const notNode = (name: string): Problem =>
+  error(
+    name,
+    `${name} is not a node of the cluster`,
+    'Let it join with `holdfast update cluster --yes`, or leave it out.',
+  )
+
+function clusterProblems({ nodes, strayMembers }: RebootCluster, request: RebootRequest): Problem[] {
+  return [
+    ...stoppedProblems(nodes).map((problem) => ({ ...problem, path: `nodes.${problem.path}` })),
+    ...strayMembers.map((name) =>
+      error(name, strayMember(name), 'See what `holdfast validate cluster` says about it.'),
+    ),
+    ...nodes.flatMap((node) => (node.stopped?.length ? [] : downProblems(node, request))),
+  ]
+}
+
+const strayMember = (name: string): string => `the member ${name} of etcd belongs to no node`
+
+function downProblems(node: RebootNode, { due, rebooting }: RebootRequest): Problem[] {
+  const { name } = node
+  const why = whyDown(node)
+  if (!why || rebooting.includes(name)) return []
+  const message = `${name} is down, because ${why}`
+  if (why === notVoting) return [error(name, message, 'Run `holdfast update cluster --yes` first.')]
+  if (due.includes(name) && !node.unreachable)
+    return [warning(name, message, 'It goes first. The command halts unless the reboot repairs it.')]
+  if (isMasterHost(node)) return [error(name, message, 'Repair or replace this master first.')]
+  return [
+    due.includes(name)
+      ? error(
+          name,
+          message,
+          `Repair it, remove it with \`holdfast host gone ${name}\`, or name only the other hosts.`,
+        )
+      : warning(name, message, 'The other nodes need room for its pods too.'),
+  ]
+}
+
+function ownProblems(cluster: RebootCluster, node: RebootNode, { rebooting }: RebootRequest): Problem[] {
+  const { name, gateway, installedKubelet, versions: [running] = [] } = node
+  if (rebooting.includes(name)) return []
+  const problems: Problem[] = []
+  if (isMasterHost(node) && !survivesReboot(cluster))
+    problems.push(
+      warning(
+        name,
+        `The API is away while ${name} reboots`,
+        'It takes three masters to avoid that. Pods on other nodes keep running.',
+      ),
+    )
+  if (gateway?.kind === 'nginx')
+    problems.push(
+      warning(
+        name,
+        `${name} is the load balancer, so workers and clients lose the API while it reboots`,
+        'To avoid that, choose another kind with `holdfast host convert --balancer`.',
+      ),
+    )
+  if (running && installedKubelet && compareVersions(running, installedKubelet) !== 0)
+    problems.push(
+      error(
+        name,
+        `${name} runs kubelet ${running}, but would boot with ${installedKubelet}`,
+        kubeletRemedy(running),
+      ),
+    )
+  return problems
+}
+
+export const kubeletRemedy = (former: string): string =>
+  `Install kubelet ${former} there again, or upgrade with \`holdfast upgrade cluster\` first.`
+
+/**
+ * Whether a patch has replaced kubelet. An upgrade of the cluster since the turn began does not count.
+ * @param former the version that ran when the host's turn began
+ */
+export function isKubeletReplaced(node: RebootNode, former: string, clusterVersion: string): boolean {
+  const isInstalled = (version = ''): boolean => compareVersions(node.installedKubelet ?? '', version) === 0
+  return !isInstalled(former) && !(isInstalled(clusterVersion) && isInstalled(node.versions?.[0]))
+}
+
+/**
+ * Why these hosts must not be disturbed now; undefined if they may.
+ * @param excused other hosts that may be down, unless the API depends on them
+ */
+export function whyHalt(
+  cluster: RebootCluster,
+  names: readonly string[],
+  excused: readonly string[],
+): string | undefined {
+  const [stray] = cluster.strayMembers
+  if (stray !== undefined) return strayMember(stray)
+  const down = cluster.nodes.filter(
+    (node) => whyDown(node) && !names.includes(node.name) && !excused.includes(node.name),
+  )
+  const [first, ...more] = down
+  if (first) {
+    const others = more.length > 0 ? `. Also down: ${andList(more.map(({ name }) => name))}` : ''
+    return `${first.name} is down, because ${whyDown(first)}${others}`
+  }
+  const voters = votersOf(cluster).map(({ name, unreachable, memberError, apiserverError }) => ({
+    name,
+    serves: !memberError,
+    isReady: !unreachable && !apiserverError,
+  }))
+  const master = voters.find(({ name }) => names.includes(name))
+  return master && survivesReboot(cluster) ? whyNeeded(voters, master.name) : undefined
+}

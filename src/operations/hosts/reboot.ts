@@ -1,0 +1,204 @@
+import { inBatches } from '../../base/batches.ts'
+import { HoldfastError, interrupted, messageOf, type Problem } from '../../base/errors.ts'
+import { warning } from '../../base/problems.ts'
+import { untilClear } from '../../base/until.ts'
+import { hostsAtOnce } from '../../control-plane/kubeadm/connect/access.ts'
+import {
+  observeForReboot,
+  type RebootObservation,
+  readBoot,
+} from '../../control-plane/kubeadm/reboot/observe.ts'
+import { rebootHost } from '../../control-plane/kubeadm/reboot/reboot-host.ts'
+import { readTurns, type Turns } from '../../control-plane/kubeadm/reboot/record.ts'
+import { continueHint } from '../../control-plane/kubeadm/reboot/until-back.ts'
+import type { StepContext } from '../../control-plane/kubeadm/steps/step-context.ts'
+import type { MaxUnavailable } from '../../core/plan/max-unavailable.ts'
+import { simulateQuorum } from '../../core/plan/quorum-line.ts'
+import { planReboots, type RebootPlan, whyHalt } from '../../core/plan/reboot.ts'
+import type { DrainSettings, PlanStep } from '../../core/steps.ts'
+import { andList } from '../../spec/nearest.ts'
+import { readDeclared } from '../../state/declared.ts'
+import { type Act, carryOutSteps } from '../carry-out.ts'
+import type { ShownChange } from '../cluster/change.ts'
+import { throwOnProblems } from '../cluster/create.ts'
+import { journalled } from '../journal.ts'
+import { refuseLostLock, withOperationLock } from '../lock.ts'
+import { machineNotFound } from '../machines/machines.ts'
+import type { Operation } from '../operation.ts'
+import { hostsOf, kubeadmOnHosts } from './hosts.ts'
+
+export interface RebootOptions {
+  /** Undefined means every node. */
+  hosts: readonly string[] | undefined
+  /** A shell command that runs on each host after its drain. */
+  patch: string | undefined
+  /** Only hosts that have /var/run/reboot-required, after the patch, reboot. */
+  ifNeeded: boolean
+  maxUnavailable: MaxUnavailable | undefined
+  /** For each host. Default: 15 minutes. */
+  backWithinMs: number | undefined
+  drain: DrainSettings
+  /** Otherwise the reboots are only planned. */
+  carryOut: boolean
+}
+
+/** A server with much memory needs minutes before it even begins to boot. */
+const defaultBackWithinMs = 15 * 60_000
+/** How long another host may be down before the command halts. Workers need a moment after their load balancer's reboot. */
+const downForMs = 2 * 60_000
+
+interface Run extends RebootPlan {
+  context: StepContext
+  observed: RebootObservation
+  turns: Turns
+}
+
+/**
+ * Drains, patches and reboots existing hosts. If it halts or is killed, the same request continues.
+ * @throws InvalidInputError with all problems. Nothing was changed then.
+ * @throws HoldfastError `not-on-hosts`, `machine-not-found`, `patch-failed`, `node-not-back`, `cluster-incomplete`
+ */
+export async function rebootHosts(
+  operation: Operation,
+  cluster: string,
+  options: RebootOptions,
+): Promise<ShownChange> {
+  const { declaration } = await readDeclared(operation.store, cluster)
+  const declared = hostsOf(declaration.cluster).map(({ name }) => name)
+  const unknown = options.hosts?.find((name) => !declared.includes(name))
+  if (unknown !== undefined) throw machineNotFound(unknown, declared)
+  if (!options.carryOut) return shown(cluster, await planRun(operation, cluster, options))
+  return withOperationLock(operation, cluster, async (lock) => {
+    const run = await planRun(operation, cluster, options)
+    throwOnProblems(run.problems, `The hosts of ${cluster} cannot be rebooted now`)
+    for (const { message } of run.problems) operation.report({ type: 'warning', message })
+    if (run.steps.length > 0) await carryOut(operation, run, options, () => refuseLostLock(lock, cluster))
+    await run.turns.forget()
+    return { ...shown(cluster, run), problems: [], mayBeIncomplete: stillExcused(run).length > 0 }
+  })
+}
+
+const shown = (cluster: string, { steps, problems }: Run): ShownChange => ({
+  cluster,
+  steps,
+  problems,
+  // These steps have their own counts of voters.
+  quorum: simulateQuorum(steps, { groups: [], machines: [], volumes: [] }),
+})
+
+async function planRun(operation: Operation, cluster: string, options: RebootOptions): Promise<Run> {
+  const { hosts, patch, ifNeeded, maxUnavailable } = options
+  const { declaration } = await readDeclared(operation.store, cluster)
+  const context = (await kubeadmOnHosts(operation)).stepContext(declaration.cluster)
+  const turns = await readTurns(operation.store, cluster, { hosts: hosts?.toSorted(), patch, ifNeeded })
+  const observed = await observeForReboot(context)
+  const finished = turns.at('finished')
+  const left = (hosts ?? observed.nodes.map(({ name }) => name)).filter((name) => !finished.includes(name))
+  const idle = ifNeeded && patch === undefined ? await needingNoReboot(context, observed, left) : []
+  const plan = planReboots(observed, {
+    due: left.filter((name) => !idle.includes(name) || turns.of(name)),
+    rebooting: turns.at('rebooting'),
+    hasPatch: patch !== undefined,
+    ifNeeded,
+    maxUnavailable,
+  })
+  const problems = [...(finished.length > 0 ? [continues(finished)] : []), ...plan.problems]
+  return { ...plan, problems, context, observed, turns }
+}
+
+/** A host that does not answer is not among them. */
+async function needingNoReboot(
+  { hostOf }: StepContext,
+  { nodes }: RebootObservation,
+  names: readonly string[],
+): Promise<string[]> {
+  const asked = nodes.filter(({ name, unreachable }) => names.includes(name) && !unreachable)
+  const boots = await inBatches(asked, hostsAtOnce, ({ name, internalIp }) =>
+    readBoot(hostOf(name, internalIp)),
+  )
+  return asked.filter((_, at) => !boots[at]?.isRebootRequired).map(({ name }) => name)
+}
+
+const continues = (finished: readonly string[]): Problem =>
+  warning(
+    'hosts',
+    `This continues an unfinished command, so it leaves out ${andList(finished)}`,
+    'Once it has finished, the same command begins with the first host again.',
+  )
+
+const stillExcused = ({ excused, turns }: Run): string[] =>
+  excused.filter((name) => turns.of(name)?.stage !== 'finished')
+
+const nodesOf = (steps: readonly PlanStep[]): string[] =>
+  steps.flatMap((step) => (step.action === 'reboot-host' ? step.nodes : []))
+
+async function carryOut(
+  operation: Operation,
+  run: Run,
+  { patch, ifNeeded, drain, backWithinMs = defaultBackWithinMs }: RebootOptions,
+  checkLock: () => Promise<void>,
+): Promise<void> {
+  const { context, observed, steps, turns } = run
+  const cluster = context.cluster.metadata.name
+  const untilSafe = openGate(operation, run)
+  const graceMs = Math.min(downForMs, backWithinMs)
+  let batch: string[] = []
+  const act: Act = async (step, progress) => {
+    const node = observed.nodes.find(({ name }) => nodesOf([step]).includes(name))
+    if (!node) throw new Error(`${step.where} is not a node`)
+    const own = { patch, ifNeeded, backWithinMs, turns, progress, drain: { ...drain, stop: operation.stop } }
+    await rebootHost(
+      {
+        ...context,
+        ...own,
+        untilSafe: (timeoutMs = graceMs) => untilSafe(batch, timeoutMs, progress),
+        warn: (message) => operation.report({ type: 'warning', message }),
+      },
+      observed,
+      node,
+    )
+  }
+  await journalled(operation.store, cluster, 'update', async (journal) => {
+    await journal.planned(steps)
+    await carryOutSteps(operation, cluster, steps, act, {
+      journal,
+      async before(next) {
+        await checkLock()
+        batch = nodesOf(next)
+      },
+    })
+    await untilSafe([], graceMs, () => {})
+  })
+}
+
+/** Waits until nothing is down but these hosts and the excused ones. */
+function openGate({ stop }: Operation, run: Run) {
+  // Workers that take their turns together share an observation, which asks every host.
+  let observing: Promise<RebootObservation> | undefined
+  const observe = (): Promise<RebootObservation> => {
+    observing ??= observeForReboot(run.context).finally(() => {
+      observing = undefined
+    })
+    return observing
+  }
+  return async (
+    names: readonly string[],
+    timeoutMs: number,
+    progress: (detail: string) => void,
+  ): Promise<RebootObservation> => {
+    let observed = run.observed
+    const obstacle = async (): Promise<string | undefined> => {
+      observed = await observe()
+      return whyHalt(observed, names, stillExcused(run))
+    }
+    const reason = await untilClear(
+      () => (stop.aborted ? Promise.reject(interrupted(continueHint)) : obstacle().catch(messageOf)),
+      { timeoutMs, everyMs: 2_000, progress },
+    )
+    if (reason === undefined) return observed
+    throw new HoldfastError('cluster-incomplete', `The reboots have halted: ${reason}`, {
+      remedy: 'Once that is fixed, run the same command again to continue.',
+      exitCode: 3,
+    })
+  }
+}
