@@ -74,7 +74,7 @@ export async function rebootHosts(
     for (const { message } of run.problems) operation.report({ type: 'warning', message })
     if (run.steps.length > 0) await carryOut(operation, run, options, () => refuseLostLock(lock, cluster))
     await run.turns.forget()
-    return { ...shown(cluster, run), problems: [], mayBeIncomplete: stillExcused(run).length > 0 }
+    return { ...shown(cluster, run), mayBeIncomplete: stillExcused(run).length > 0 }
   })
 }
 
