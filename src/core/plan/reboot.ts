@@ -1,4 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { andList } from '../../spec/nearest.ts'
 import { whyNeeded } from '../quorum/may-reboot.ts'
 import type { RebootStep } from '../steps.ts'
@@ -11,10 +11,10 @@ import { compareVersions } from './versions.ts'
 
 export interface RebootNode extends HostNode {
   /** Why its own apiserver is not ready. */
-  apiserverError?: string | undefined
+  apiserverError?: string
   leads?: boolean
   /** The kubelet that would start at its next boot. */
-  installedKubelet?: string | undefined
+  installedKubelet?: string
 }
 
 export interface RebootCluster {
@@ -30,7 +30,7 @@ export interface RebootRequest {
   rebooting: readonly string[]
   hasPatch: boolean
   ifNeeded: boolean
-  maxUnavailable?: MaxUnavailable | undefined
+  maxUnavailable?: MaxUnavailable
 }
 
 export interface RebootPlan {
@@ -108,28 +108,20 @@ function stepOf(cluster: RebootCluster, node: RebootNode, request: RebootRequest
   }
 }
 
-const problemOf =
-  (severity: Problem['severity']) =>
-  (name: string, message: string, remedy: string): Problem => ({
-    severity,
-    path: `nodes.${name}`,
-    message,
-    remedy,
-  })
-const [error, warning] = [problemOf('error'), problemOf('warning')]
+const pathOf = (name: string): string => `nodes.${name}`
 
 const notNode = (name: string): Problem =>
   error(
-    name,
+    pathOf(name),
     `${name} is not a node of the cluster`,
     'Let it join with `holdfast update cluster --yes`, or leave it out.',
   )
 
 function clusterProblems({ nodes, strayMembers }: RebootCluster, request: RebootRequest): Problem[] {
   return [
-    ...stoppedProblems(nodes).map((problem) => ({ ...problem, path: `nodes.${problem.path}` })),
+    ...stoppedProblems(nodes).map((problem) => ({ ...problem, path: pathOf(problem.path) })),
     ...strayMembers.map((name) =>
-      error(name, strayMember(name), 'See what `holdfast validate cluster` says about it.'),
+      error(pathOf(name), strayMember(name), 'See what `holdfast validate cluster` says about it.'),
     ),
     ...nodes.flatMap((node) => (node.stopped?.length ? [] : downProblems(node, request))),
   ]
@@ -142,18 +134,18 @@ function downProblems(node: RebootNode, { due, rebooting }: RebootRequest): Prob
   const why = whyDown(node)
   if (!why || rebooting.includes(name)) return []
   const message = `${name} is down, because ${why}`
-  if (why === notVoting) return [error(name, message, 'Run `holdfast update cluster --yes` first.')]
+  if (why === notVoting) return [error(pathOf(name), message, 'Run `holdfast update cluster --yes` first.')]
   if (due.includes(name) && !node.unreachable)
-    return [warning(name, message, 'It goes first. The command halts unless the reboot repairs it.')]
-  if (isMasterHost(node)) return [error(name, message, 'Repair or replace this master first.')]
+    return [warning(pathOf(name), message, 'It goes first. The command halts unless the reboot repairs it.')]
+  if (isMasterHost(node)) return [error(pathOf(name), message, 'Repair or replace this master first.')]
   return [
     due.includes(name)
       ? error(
-          name,
+          pathOf(name),
           message,
           `Repair it, remove it with \`holdfast host gone ${name}\`, or name only the other hosts.`,
         )
-      : warning(name, message, 'The other nodes need room for its pods too.'),
+      : warning(pathOf(name), message, 'The other nodes need room for its pods too.'),
   ]
 }
 
@@ -164,7 +156,7 @@ function ownProblems(cluster: RebootCluster, node: RebootNode, { rebooting }: Re
   if (isMasterHost(node) && !survivesReboot(cluster))
     problems.push(
       warning(
-        name,
+        pathOf(name),
         `The API is away while ${name} reboots`,
         'It takes three masters to avoid that. Pods on other nodes keep running.',
       ),
@@ -172,7 +164,7 @@ function ownProblems(cluster: RebootCluster, node: RebootNode, { rebooting }: Re
   if (gateway?.kind === 'nginx')
     problems.push(
       warning(
-        name,
+        pathOf(name),
         `${name} is the load balancer, so workers and clients lose the API while it reboots`,
         'To avoid that, choose another kind with `holdfast host convert --balancer`.',
       ),
@@ -180,7 +172,7 @@ function ownProblems(cluster: RebootCluster, node: RebootNode, { rebooting }: Re
   if (running && installedKubelet && compareVersions(running, installedKubelet) !== 0)
     problems.push(
       error(
-        name,
+        pathOf(name),
         `${name} runs kubelet ${running}, but would boot with ${installedKubelet}`,
         kubeletRemedy(running),
       ),

@@ -1,6 +1,5 @@
 import { inBatches } from '../../base/batches.ts'
-import { HoldfastError, interrupted, messageOf, type Problem } from '../../base/errors.ts'
-import { warning } from '../../base/problems.ts'
+import { HoldfastError, interrupted, messageOf, type Problem, warning } from '../../base/errors.ts'
 import { untilClear } from '../../base/until.ts'
 import { hostsAtOnce } from '../../control-plane/kubeadm/connect/access.ts'
 import {

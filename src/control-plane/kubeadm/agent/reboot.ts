@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { printVerdict } from '../../../agent/program.ts'
-import { messageOf } from '../../../base/errors.ts'
+import { messageOf, succeeds } from '../../../base/errors.ts'
 import { type Voter, whyNeeded } from '../../../core/quorum/may-reboot.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
 import { type EtcdMember, etcdClient } from '../../../kube/etcd/client.ts'
@@ -63,12 +63,6 @@ async function prepareReboot(): Promise<string | undefined> {
     own.close()
   }
 }
-
-const succeeds = (attempt: Promise<unknown>): Promise<boolean> =>
-  attempt.then(
-    () => true,
-    () => false,
-  )
 
 const isLocked = async (): Promise<boolean> =>
   !(await succeeds(command('flock', ['--shared', '--nonblock', operatorLockFile, 'true'])))

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { sha256Of } from '../../../base/digest.ts'
 import { type Format, jsonFormat } from '../../../base/format.ts'
 import { listOf, mapOf, object, oneOf, optional, string } from '../../../base/shape.ts'
 import { keys } from '../../../state/store/keys.ts'
@@ -8,11 +8,11 @@ import type { StateStore } from '../../../state/store/store.ts'
 export interface Turn {
   stage: 'patching' | 'rebooting' | 'finished'
   /** The version that ran before the patch. */
-  kubelet?: string | undefined
+  kubelet?: string
   /** Packages that Holdfast holds for the patch. */
-  held?: string[] | undefined
+  held?: string[]
   /** The boot that the reboot ends. */
-  boot?: string | undefined
+  boot?: string
 }
 
 /** Exists until a `host reboot` has finished. Its key has a digest of the request, because a patch may contain secrets. */
@@ -54,13 +54,16 @@ const isRecent = ({ changedAt }: RebootRecord): boolean => Date.now() - Date.par
  * @throws HoldfastError `format-too-new`, `record-broken`
  */
 export async function readTurns(store: StateStore, cluster: string, request: object): Promise<Turns> {
-  const key = keys.reboot(cluster, createHash('sha256').update(JSON.stringify(request)).digest('hex'))
+  const key = keys.reboot(cluster, sha256Of(JSON.stringify(request)))
   const entries = await store.entries(keys.reboots(cluster))
   const records = new Map(entries.map((entry) => [entry.key, recordFormat.parse(entry.value, entry.key)]))
   const found = records.get(key)
   const turns = new Map(Object.entries(found && isRecent(found) ? found.turns : {}))
   const write = (): Promise<unknown> =>
-    store.put(key, recordFormat.write({ changedAt: new Date().toISOString(), turns: Object.fromEntries(turns) }))
+    store.put(
+      key,
+      recordFormat.write({ changedAt: new Date().toISOString(), turns: Object.fromEntries(turns) }),
+    )
   // Several hosts may take their turns at once. Writes happen one after the other, each with the latest state.
   let writes: Promise<unknown> = Promise.resolve()
   return {

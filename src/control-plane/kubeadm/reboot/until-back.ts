@@ -19,7 +19,7 @@ export const continueHint = 'Run the same command again to continue.'
 export async function untilBack(
   context: StepContext,
   one: ConnectedNode,
-  { formerBoot, timeoutMs }: { formerBoot?: string | undefined; timeoutMs: number },
+  { formerBoot, timeoutMs }: { formerBoot?: string; timeoutMs: number },
 ): Promise<void> {
   const { name } = one.node
   const whyNodeWaits = nodeWatcher(context, name)
