@@ -9,9 +9,10 @@ import { kubeApi } from '../../../kube/api/api.ts'
 import { type EtcdMember, etcdClient } from '../../../kube/etcd/client.ts'
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { apiPortIn, hostIn } from '../manifests/static-pod.ts'
-import { gatewayUnit, inKubernetes, operatorLockFile } from '../paths.ts'
+import { gatewayUnit, inKubernetes } from '../paths.ts'
 import { rebootCommand } from '../reboot/command.ts'
 import { ownMember } from './etcd.ts'
+import { ownPause } from './own-state.ts'
 import { isActive, ownManifests, restartApiserver } from './static-pods.ts'
 
 /** Another master takes the shared address within this time. */
@@ -49,7 +50,8 @@ export async function answerMayReboot(): Promise<void> {
 async function prepareReboot(): Promise<string | undefined> {
   const { etcd, 'kube-apiserver': apiserver } = ownManifests()
   if (!etcd && !apiserver) return undefined
-  if (await isLocked()) return 'an operator is changing the cluster'
+  const pause = await ownPause()
+  if (pause) return pause
   const own = await ownMember()
   try {
     const [{ memberId }, { members }] = await Promise.all([own.status(), own.memberList()])
@@ -63,9 +65,6 @@ async function prepareReboot(): Promise<string | undefined> {
     own.close()
   }
 }
-
-const isLocked = async (): Promise<boolean> =>
-  !(await succeeds(command('flock', ['--shared', '--nonblock', operatorLockFile, 'true'])))
 
 /** A master's load balancer lets other nodes through to the apiserver on that master. */
 async function observeVoter({
