@@ -37,7 +37,7 @@ function planOf(text: string, request = {}, strayMembers: string[] = []) {
     steps,
     excused,
     order: batches(steps)
-      .map((batch) => batch.flatMap((step) => step.nodes).join('+'))
+      .map((batch) => batch.map(({ where }) => where.split(' ')[1]).join('+'))
       .join(' '),
     problems: problems.map(({ severity, path }) => `${severity} ${path.replace('nodes.', '')}`).join(', '),
   }
