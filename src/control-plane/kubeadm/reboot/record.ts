@@ -22,7 +22,7 @@ interface RebootRecord {
   turns: Record<string, Turn>
 }
 
-const recordFormat: Format<RebootRecord> = jsonFormat(
+export const rebootRecordFormat: Format<RebootRecord> = jsonFormat(
   object<RebootRecord>({
     changedAt: string,
     turns: mapOf(
@@ -56,13 +56,15 @@ const isRecent = ({ changedAt }: RebootRecord): boolean => Date.now() - Date.par
 export async function readTurns(store: StateStore, cluster: string, request: object): Promise<Turns> {
   const key = keys.reboot(cluster, sha256Of(JSON.stringify(request)))
   const entries = await store.entries(keys.reboots(cluster))
-  const records = new Map(entries.map((entry) => [entry.key, recordFormat.parse(entry.value, entry.key)]))
+  const records = new Map(
+    entries.map((entry) => [entry.key, rebootRecordFormat.parse(entry.value, entry.key)]),
+  )
   const found = records.get(key)
   const turns = new Map(Object.entries(found && isRecent(found) ? found.turns : {}))
   const write = (): Promise<unknown> =>
     store.put(
       key,
-      recordFormat.write({ changedAt: new Date().toISOString(), turns: Object.fromEntries(turns) }),
+      rebootRecordFormat.write({ changedAt: new Date().toISOString(), turns: Object.fromEntries(turns) }),
     )
   // Several hosts may take their turns at once. Writes happen one after the other, each with the latest state.
   let writes: Promise<unknown> = Promise.resolve()
