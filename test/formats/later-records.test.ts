@@ -61,9 +61,10 @@ test.each([
   ['power', 'powerRecordFormat'],
   ['controls', 'controlsFormat'],
   ['conversion', 'conversionFormat'],
+  ['reboot', 'rebootRecordFormat'],
 ])('%s of hosts that heal keeps every field', async (name, formatName) => {
   const format = await exportedAs(formatName)
-  const text = readFileSync(join(import.meta.dirname, `../fixtures/71eceb63/${name}.json`), 'utf8')
+  const text = readFileSync(join(import.meta.dirname, `../fixtures/5b36680a/${name}.json`), 'utf8')
 
   expect(JSON.parse(format.write(format.parse(text, name)))).toEqual(JSON.parse(text))
 })
