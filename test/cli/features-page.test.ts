@@ -8,6 +8,7 @@ import type { CloudName } from '../../src/clouds/registry.ts'
 import { openCluster, openOperation } from '../../src/operations/operation.ts'
 import { withBalancer, withHostRoles, withMasters } from '../../src/spec/change.ts'
 import { clusterWithDefaults } from '../../src/spec/defaults.ts'
+import { healingOf, withHealing } from '../../src/spec/healing.ts'
 import { API_VERSION, type Declaration } from '../../src/spec/types.ts'
 import { writeCluster } from '../../src/spec/write.ts'
 import { keys } from '../../src/state/store/keys.ts'
@@ -92,9 +93,12 @@ const accepts = (change: (declaration: Declaration) => unknown) => (kind: Kind) 
 
 const hasEvents = async (kind: Kind) => (await open(kind)).plane.etcdNames.includes('events')
 
+const heals = (kind: Kind): boolean =>
+  hasAgent(kind) || healingOf(withHealing(declarationOn(kind).cluster).spec)?.isEnabled === true
+
 const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
-  'Dead machines are replaced automatically': hasAgent,
-  'Damaged etcd members are repaired automatically': hasAgent,
+  'Dead machines are replaced automatically': heals,
+  'Damaged etcd members are repaired automatically': heals,
   '`scale`': accepts((declaration) => withMasters(declaration, 3)),
   '`convert`, `host`': accepts((declaration) => withHostRoles(declaration, { masters: ['a'] })),
   "Choice of the API's load balancer": accepts((declaration) =>

@@ -103,6 +103,7 @@ const listings = [
   'version',
 ]
 const needACluster = [
+  'host reboot',
   'validate cluster',
   'drill kill-master',
   'drill run',

@@ -14,7 +14,7 @@ Workers go first, then the masters one at a time. If it halts, run it again to c
 Examples:
   holdfast host reboot host-d                        Show the plan for one host
   holdfast host reboot --all --if-needed --yes       Reboot the hosts that ask for it
-  holdfast host reboot --all --max-unavailable 25% --patch 'apt-get update && apt-get -y upgrade' --yes`
+  holdfast host reboot --all --max-unavailable 25% --patch 'apt-get -y upgrade' --yes`
 
 interface RebootFlags extends ChangeFlags {
   all?: boolean
