@@ -11,7 +11,7 @@ interface Area {
 
 const listed: Record<string, Area> = {
   assets: { only: ['assets-bundle', 'interrupt'] },
-  aws: { also: ['aws-cluster'] },
+  aws: { only: ['aws-cluster'] },
   'aws-master': { only: ['aws-master'] },
   changes: { only: ['05-certificates', '09-workers', '12-five-masters'], also: ['10-changes'] },
   commands: {
