@@ -87,8 +87,12 @@ test('no probe of an apiserver asks about `events`: kubelet would end all of the
 })
 
 test('`events` is stopped on all masters: the API stays ready and writes to `main` go on', async () => {
-  const restarts = await apiserverRestarts()
-  expect(restarts).toHaveLength(3)
+  // The mirror pod of a master that has just booted has no status yet.
+  const restarts = await eventually('every apiserver has a status', 60_000, async () => {
+    const counts = await apiserverRestarts()
+    expect(counts.filter((line) => /\d$/.test(line))).toHaveLength(3)
+    return counts
+  })
   expect((await writeEvent(`before-${Date.now()}`)).status).toBe(201)
   const writer = await startWriter(target)
   await eventually('it writes', 10_000, async () => expect(writer.acknowledged()).toBeGreaterThan(10))
