@@ -4,7 +4,7 @@ import { command } from '../../../agent/command.ts'
 import { findCorruption } from '../../../agent/etcd/corruption.ts'
 import { readIfThere, writeIfChanged } from '../../../agent/files.ts'
 import { stoppedFolder } from '../../../base/constants.ts'
-import { isErrno } from '../../../base/errors.ts'
+import { isErrno, succeeds } from '../../../base/errors.ts'
 import { type Format, jsonFormat } from '../../../base/format.ts'
 import { number, object, string } from '../../../base/shape.ts'
 import { dataFolderIn, flagIn, type Manifests } from '../manifests/static-pod.ts'
@@ -27,10 +27,7 @@ const runsKubeadm = (): boolean =>
 
 const isLocked = async (): Promise<boolean> =>
   existsSync(paths.operatorLockFile) &&
-  command('flock', ['--shared', '--nonblock', paths.operatorLockFile, 'true']).then(
-    () => false,
-    () => true,
-  )
+  !(await succeeds(command('flock', ['--shared', '--nonblock', paths.operatorLockFile, 'true'])))
 
 /** What an operator is doing on this host, or has not finished. */
 export async function ownPause(): Promise<string | undefined> {
@@ -50,7 +47,7 @@ export function uptimeMs(): number {
 
 /** What a host remembers from the time when it worked. */
 export interface MemberMemory {
-  /** The latest generation of etcd that it has served. */
+  /** The latest generation of etcd that it has seen. */
   generation: number
   /** Of the file system with etcd's data. */
   mountPoint: string

@@ -72,7 +72,7 @@ export interface ObservedPool extends Pool {
 export interface PoolObserver {
   /** @param isUrgent leaves out the hosts that had no member last time, because a dead one takes seconds */
   probe(isUrgent: boolean): Promise<Probe[]>
-  /** @param leastGeneration the latest that this host has served. @throws EtcdError */
+  /** @param leastGeneration the latest that this host has seen. @throws EtcdError */
   observe(probes: readonly Probe[], leastGeneration: number): Promise<ObservedPool | undefined>
   report(pool: ObservedPool, report: HostReport): Promise<void>
 }

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { sha256Of } from '../../../base/digest.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { listFiles } from '../connect/list-files.ts'
@@ -41,7 +41,5 @@ export async function controlPlaneFingerprint(host: Host, manifests: Manifests):
   const files = listings
     .flatMap((listing) => [...listing])
     .flatMap(([path, { kind, digest }]) => (kind === 'file' ? `${path} ${digest}` : []))
-  return createHash('sha256')
-    .update(JSON.stringify([essenceOf(manifests), files.sort()]))
-    .digest('hex')
+  return sha256Of(JSON.stringify([essenceOf(manifests), files.sort()]))
 }
