@@ -25,8 +25,10 @@ export async function bundleAgent(entry: string, cache: string): Promise<{ path:
       // As CommonJS, the bundle loads only the parts of Node that it uses; `import ... from 'node:http'` loads all of
       // it.
       format: 'cjs',
-      // Readable stack traces are worth more in a machine's journal than a smaller file.
-      minify: false,
+      // V8 keeps the whole text in memory, at two bytes a character if a comment has one outside Latin-1. So comments and
+      // indentation go. Names stay, for readable stack traces in a machine's journal.
+      minifyWhitespace: true,
+      lineLimit: 200,
       keepNames: true,
       legalComments: 'none',
       logLevel: 'silent',
