@@ -71,7 +71,7 @@ export async function createObserver(options: ObserverOptions): Promise<Observer
       const [etcd, leases, endpoint] = await Promise.all([
         askEtcd(masters).catch(() => ({})),
         readLeases(api, limitFor(target)).catch(() => undefined),
-        cloud.endpointTargets?.(cluster).then(
+        Promise.resolve(cloud.endpointTargets?.(cluster)).then(
           (targets) => targets ?? Promise.all(masters.map(askWhetherReady)),
           () => undefined,
         ),
