@@ -5,6 +5,7 @@ import { allDrills, fleetDrillOffer } from '../features/drills/operations/list.t
 import { type DrillOptions, findDrill, runDrill } from '../features/drills/operations/run.ts'
 import { gradeOf } from '../features/drills/report/facts.ts'
 import { isRefusal } from '../features/drills/schedule.ts'
+import { hasSpares } from '../spec/host-roles.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { drillReportLines } from './drill-report.ts'
 import { createLiveView } from './live/view.ts'
@@ -105,11 +106,15 @@ export async function askUnlessLocal(
   options: CommonOptions,
   names: readonly string[],
 ): Promise<void> {
-  const { cloud } = await cli.operateOn(options, cluster, async (_, opened) => opened)
+  const { cloud, declaration } = await cli.operateOn(options, cluster, async (_, opened) => opened)
   if (!cloud.faults.needsConsent) return
   const offers = [...allDrills(), fleetDrillOffer].filter(({ name }) => names.includes(name))
   const faults = offers.map(({ name, summary }) => `  ${name}: ${summary}\n`).join('')
   cli.io.err(`${cluster} is not a local cluster. Its clients and pods may notice these faults:\n${faults}`)
+  if (hasSpares(declaration.cluster.spec.hosts ?? []))
+    cli.io.err(
+      'kill-master and hang-machine keep a master down until a spare has its place. The two keep their new roles.\n',
+    )
   if (await cli.io.confirm?.(`Run ${names.length === 1 ? 'this drill' : 'these drills'} on ${cluster}?`))
     return
   throw new HoldfastError('drill-not-confirmed', `No drill was run on ${cluster}`, {

@@ -10,7 +10,8 @@ export const machineRow = (machine: ListedMachine, nowMs: number): string[] => [
   machine.zone,
   machine.address,
   machine.state,
-  inUnits(nowMs - Date.parse(machine.bootedAt)),
+  // A host that does not answer has the time 0.
+  Date.parse(machine.bootedAt) > 0 ? inUnits(nowMs - Date.parse(machine.bootedAt)) : '-',
 ]
 
 /**

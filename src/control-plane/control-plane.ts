@@ -22,7 +22,7 @@ export interface ControlPlaneProvider extends Provisioner, MachineAgents {
    * Runs an action while no operator with another state store can change the cluster.
    * @throws HoldfastError `operation-busy`
    */
-  withOperatorLock<T>(cluster: string, action: () => Promise<T>): Promise<T>
+  withOperatorLock<T>(cluster: string, action: () => Promise<T>, options?: LockOptions): Promise<T>
   /** Where the masters keep the cluster's backups. */
   backups(cluster: string): Promise<BackupStore>
   /** What the agents did, also on machines that are gone. */
@@ -30,6 +30,11 @@ export interface ControlPlaneProvider extends Provisioner, MachineAgents {
   /** What will happen to broken machines, by machine. Missing where the masters' heartbeats say that. */
   repairs?(cluster: ClusterSpec): Promise<Map<string, string>>
   open(declaration: Declaration): Promise<ControlPlane>
+}
+
+export interface LockOptions {
+  /** Existing hosts keep healing under the lock of a drill. */
+  isDrill?: boolean
 }
 
 /** Reaches the agents of single machines. It needs neither the cluster nor the state store. */

@@ -3,6 +3,7 @@ import { HoldfastError } from '../base/errors.ts'
 import { rethrowTooNew } from '../base/format.ts'
 import { bootId, isOtherBoot, startTimeOf, stateOfProcess } from '../base/system/process-identity.ts'
 import { until } from '../base/until.ts'
+import type { LockOptions } from '../control-plane/control-plane.ts'
 import { tryReadDeclared } from '../state/declared.ts'
 import { keys } from '../state/store/keys.ts'
 import { type HeldLock, openLock } from '../state/store/lock.ts'
@@ -27,6 +28,7 @@ export async function withOperationLock<T>(
   operation: Operation,
   cluster: string,
   action: (lock: HeldLock) => Promise<T>,
+  options?: LockOptions,
 ): Promise<T> {
   const taken = await waitForLock(operation, cluster, 'operation', operationWaitMs)
   return held(taken, async (lock) => {
@@ -34,7 +36,7 @@ export async function withOperationLock<T>(
     // A damaged declaration is reported by the action.
     const declared = await tryReadDeclared(operation.store, cluster).catch(rethrowTooNew)
     const provider = declared && (await clusterOf(operation, declared)).provider
-    return provider ? provider.withOperatorLock(cluster, () => action(lock)) : action(lock)
+    return provider ? provider.withOperatorLock(cluster, () => action(lock), options) : action(lock)
   })
 }
 

@@ -60,6 +60,8 @@ export const powerFile = '/etc/holdfast/power.json'
 export const installedFile = '/opt/holdfast/installed'
 /** An operator's command holds a lock on this file. */
 export const operatorLockFile = '/run/holdfast-change'
+/** The holder in the lock file begins with this if it is a drill. */
+export const drillHolder = 'a drill of '
 /** What the running agent waits for. */
 export const statusFile = '/run/holdfast/agent.json'
 

@@ -211,7 +211,8 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       const declaration = step.masters ? withHostRoles(stored, { masters: step.masters }) : stored
       await changeHosts({ ...contextOf(declaration.cluster), progress, drain }, step)
     },
-    withOperatorLock: async (cluster, action) => withOperatorLock(cluster, await mastersOf(cluster), action),
+    withOperatorLock: async (cluster, action, options) =>
+      withOperatorLock(cluster, await mastersOf(cluster), action, options),
     masterComponents: componentNames.filter((name) => name !== 'etcd-events'),
     async agentHost(machineId) {
       const host = await cloud.host(machineId)

@@ -20,6 +20,8 @@ export interface PoolSituation extends Pool {
   afterMs: number
   /** Its host has just started, so the others may be starting too. */
   isBooting: boolean
+  /** A drill is running. The members that it costs must not use up the attempts for real faults. */
+  isDrilled?: boolean
   clocks: Clocks
 }
 
@@ -79,7 +81,8 @@ function decideMembers(situation: PoolSituation): Healing {
   if (learner) return decideLearner(situation, learner)
   if (down.length > 0) return decideRemoval(situation, down)
   if (voters.length < masters) return decideVacancy(situation)
-  const isProven = voters.every((host) => clockOf(situation, host).healthyMs >= provenMs)
+  const isProven =
+    situation.isDrilled || voters.every((host) => clockOf(situation, host).healthyMs >= provenMs)
   return { ...(isProven && record.attempts > 0 && { record: emptyRecord }), notes: [] }
 }
 

@@ -10,8 +10,8 @@ export interface HostReport {
   lostData?: string | undefined
   /** Of its manifests and the files that they name. Equal on hosts that would run the same control plane. */
   fingerprint?: string | undefined
-  /** The Kubernetes version of those manifests. */
-  version?: string | undefined
+  /** Of those manifests. */
+  kubernetesVersion?: string | undefined
   /** The hosts whose members answer it with a quorum. */
   reaches: string[]
   /** What an operator is doing there. */
@@ -72,7 +72,7 @@ export function whyPaused({ hosts, doubt }: Pool): string | undefined {
     if (pause) return `${pause} on ${host.name}`
   }
   const voters = hosts.filter(isVoter)
-  const versions = new Set(voters.flatMap((host) => currentReport(host)?.version ?? []))
+  const versions = new Set(voters.flatMap((host) => currentReport(host)?.kubernetesVersion ?? []))
   if (versions.size > 1) return `the masters have the versions ${[...versions].sort().join(' and ')}`
   // An empty or outdated cluster would look like this.
   return voters.length < 2 ? 'etcd has only one voter' : undefined
@@ -85,9 +85,9 @@ export function whyNoSpare({ hosts, record }: Pool, host: PoolHost): string | un
   if (report.unfit) return report.unfit
   if (!report.isStandingBy) return 'it is not prepared'
   const voters = hosts.filter(isVoter)
-  const version = voters.map((one) => currentReport(one)?.version).find(Boolean)
-  if (report.version !== version)
-    return `it has Kubernetes ${report.version}, and the masters have ${version}. Run \`holdfast update cluster\``
+  const version = voters.map((one) => currentReport(one)?.kubernetesVersion).find(Boolean)
+  if (report.kubernetesVersion !== version)
+    return `it has Kubernetes ${report.kubernetesVersion}, and the masters have ${version}. Run \`holdfast update cluster\``
   // A former master may have edits of its own, and it is better than a vacancy.
   if (host.name === record.rejoining || record.removed?.includes(host.name)) return undefined
   if (report.fingerprint && voters.some((one) => one.report?.fingerprint === report.fingerprint))

@@ -2,7 +2,7 @@ import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { KubeconfigSource } from './api-client.ts'
 import type { ApplicationReport } from './application.ts'
-import type { Drill } from './catalog.ts'
+import type { Drill, HostHealing } from './catalog.ts'
 import type { Losses, Random } from './choose-victim.ts'
 import type { Consistency, ConsistencyOptions } from './consistency/consistency.ts'
 import type { Injector } from './injector.ts'
@@ -36,6 +36,8 @@ export interface DrillContext {
   nodeAddresses?: () => Promise<Record<string, string[]>>
   /** What a kill would delete, in words, for each of these machines that has such data. */
   lossesOn?: (machines: readonly Machine[]) => Promise<Losses>
+  /** Missing on other clouds than existing hosts, and if healing is off. */
+  healing?: HostHealing
   /** Default: the function in pace.ts. */
   measureCapacity?: typeof measureCapacity
   /** The load generator's namespace. Default: a new name. */

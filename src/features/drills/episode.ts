@@ -11,6 +11,7 @@ import { waitForStrength } from './heal.ts'
 import { acknowledged, type LoadGenerator, type WriteRecord, type Writer } from './load-generator.ts'
 import type { Observation } from './observation.ts'
 import { keepObserving, stopWhenAsked } from './observe.ts'
+import { hasNewVoter } from './strength.ts'
 import type { Bounds } from './verdict.ts'
 
 /** One fault, from its injection until the cluster is at full strength again. */
@@ -45,7 +46,8 @@ function titleOf({ drill, victims: { hit, leader } }: Pick<Episode, 'drill' | 'v
   if (drill.target === 'zone') return `${drill.name} on zone ${zone} (${hit.map((one) => one.id).join(', ')})`
   if (drill.target === 'masters') return `${drill.name} on all masters`
   const which = role !== 'master' ? 'a worker' : `${id === leader ? 'leader' : 'follower'} of etcd main`
-  return isKill(drill) ? `Kill the machine ${id}, ${which}` : `${drill.name} on ${id}, ${which}`
+  if (isKill(drill)) return `Kill the machine ${id}, ${which}`
+  return `${drill.name} on ${id}, ${which}${drill.untilSwap ? ', until a spare has its place' : ''}`
 }
 
 export async function runEpisode(
@@ -66,8 +68,13 @@ export async function runEpisode(
   if (kills) await asStep(report, 'drill-kill', title, () => kill(context, episode, report))
   else stoppedEarly = await asStep(report, 'drill-fault', title, () => hold(context, clients, episode, fault))
   const endedMs = episode.forMs === undefined ? fault.atMs : nowMs()
+  const reboots = drill.untilSwap === 'then-reboot' && !stoppedEarly
+  if (reboots)
+    await asStep(report, 'drill-kill', `Reboot ${machine.id} without a shutdown`, () =>
+      kill(context, episode, report),
+    )
   const siblings = victims.others.filter(({ group }) => group === machine.group).map(({ id }) => id)
-  const expected = kills ? { replaced: { machine, sinceMs: fault.atMs, siblings } } : {}
+  const expected = kills || reboots ? { replaced: { machine, sinceMs: fault.atMs, siblings } } : {}
   const healed = await asStep(report, 'drill-heal', 'Full strength again', (progress) =>
     waitForStrength(context, clients.load, { fault, sinceMs: endedMs, expected }, progress),
   )
@@ -116,7 +123,7 @@ async function kill({ cloud, cluster }: DrillContext, { drill, victims, before }
 async function hold(
   context: DrillContext,
   { load, probe }: Clients,
-  { drill, victims: { hit, others }, forMs, bounds }: Episode,
+  { drill, victims: { hit, others }, before, forMs, bounds }: Episode,
   fault: EpisodeResult['fault'],
 ): Promise<string | undefined> {
   if (typeof drill.fault === 'string') return undefined
@@ -135,7 +142,9 @@ async function hold(
   try {
     fault.atMs = Math.min(...(await all(ids.map((id) => injector.start(id, order)))))
     const bystanders = others.filter(({ role }) => role === 'master').map(({ id }) => id)
-    const isWorse = (observation: Observation): string | undefined => {
+    const swapped = 'swapped'
+    const whyToEnd = (observation: Observation): string | undefined => {
+      if (drill.untilSwap && hasNewVoter(before, observation)) return swapped
       const records = { writes: load.snapshot().records, probe: probe?.snapshot().records }
       return whyToStop(
         { nowMs: nowMs(), faultMs: fault.atMs, ...records, bystanders, observation },
@@ -144,7 +153,8 @@ async function hold(
       )
     }
     const leftMs = fault.atMs + order.forMs - nowMs()
-    return await keepObserving(context, load, { phase: 'fault active', fault }, leftMs, isWorse)
+    const reason = await keepObserving(context, load, { phase: 'fault active', fault }, leftMs, whyToEnd)
+    return reason === swapped ? undefined : reason
   } finally {
     await all(ids.map((id) => injector.stop(id)))
     await context.remember?.([])

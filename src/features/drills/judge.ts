@@ -137,7 +137,8 @@ function unexpectedIn(
   const members = ({ etcd }: Observation): string[] => etcd.main?.members.map(({ id }) => id) ?? []
   const after = members(measured.injected[index + 1]?.episode.before ?? measured.after)
   const isReplaced = after.length > 0 && members(before).some((id) => !after.includes(id))
-  const { detectedMs } = report ?? {}
+  const { detectedMs, lastedMs = 0, fullStrengthMs = 0 } = report ?? {}
+  const mayReplace = lastedMs + fullStrengthMs >= (drill.replaceAfterMs ?? Infinity)
   const isLate = bounds.detectMs !== undefined && (detectedMs ?? Infinity) > bounds.detectMs
   return [
     injected.stoppedEarly && `it was ended early, because ${injected.stoppedEarly}`,
@@ -150,9 +151,10 @@ function unexpectedIn(
       isHit(victims.leader) &&
       !hasMoved &&
       `${victims.leader} kept the lead of etcd`,
-    isReplaced &&
-      drill.fault !== 'kill-with-volumes' &&
-      'a member of etcd was replaced, although it had its data',
+    isReplaced && !mayReplace && 'a member of etcd was replaced, although it had its data',
+    drill.untilSwap &&
+      !isReplaced &&
+      `no spare took the place of ${victims.hit[0].id} within ${seconds(lastedMs)}`,
     isLate &&
       `${detectedMs === undefined ? 'the cluster did not react' : `the cluster reacted after ${seconds(detectedMs)}`}; the limit is ${seconds(bounds.detectMs)}`,
   ].flatMap((text) => (text ? [`${drill.name}: ${text}`] : []))

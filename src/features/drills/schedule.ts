@@ -1,6 +1,6 @@
 import { HoldfastError, hasCode } from '../../base/errors.ts'
 import { until } from '../../base/until.ts'
-import { type Drill, drills, usualBounds } from './catalog.ts'
+import { type Drill, drills, usualBounds, withHealing } from './catalog.ts'
 import { type Choice, chooseVictims, pick, refusal } from './choose-victim.ts'
 import { type DrillContext, type DrillRequest, timingOf } from './drill.ts'
 import type { Episode } from './episode.ts'
@@ -11,7 +11,8 @@ import type { Bounds } from './verdict.ts'
 
 /** Decides whether a fault may be injected now, and which. */
 
-type Setting = Pick<DrillContext, 'cluster' | 'cloud' | 'force' | 'bounds'> & Pick<Choice, 'losses'>
+type Setting = Pick<DrillContext, 'cluster' | 'cloud' | 'force' | 'bounds' | 'healing'> &
+  Pick<Choice, 'losses'>
 
 export const nameOf = ({ drill }: DrillRequest): string => (drill === 'random' ? drill : drill.name)
 
@@ -58,15 +59,15 @@ export function nextEpisode(
   before: Observation,
   spared?: string,
 ): Episode {
-  const { drill, forMs, random } = request
-  if (drill !== 'random') return episodeOf(setting, drill, request, before, spared, forMs)
+  const { drill, random } = request
+  if (drill !== 'random') return episodeOf(setting, drill, request, before, spared)
   const refusals: unknown[] = []
   const possible = drills.flatMap((one) => {
     try {
       // A fault that usually hits the leader may hit a follower here, and the other way round.
       const isOfMaster = one.target === 'leader' || one.target === 'follower'
       const on = request.on ?? (isOfMaster ? pick(['leader', 'follower'], random) : undefined)
-      return [episodeOf(setting, one, { on, random }, before, spared)]
+      return [episodeOf(setting, one, { drill, on, random }, before, spared)]
     } catch (error) {
       refusals.push(error)
       return []
@@ -81,13 +82,12 @@ export function nextEpisode(
 function episodeOf(
   setting: Setting,
   drill: Drill,
-  { on, random }: Pick<DrillRequest, 'on' | 'random'>,
+  { on, random, forMs, drill: requested }: DrillRequest,
   before: Observation,
   spared: string | undefined,
-  forMs?: number,
 ): Episode {
-  const { cluster, cloud, force, losses } = setting
-  const unsupported = drill.unsupported?.(cloud.faults)
+  const { cluster, cloud, force, losses, healing } = setting
+  const unsupported = drill.unsupported?.(cloud.faults, healing)
   if (unsupported) {
     throw new HoldfastError('drill-refused', `${drill.name} is not possible on ${cluster}: ${unsupported}`, {
       remedy: `\`holdfast drill list ${cluster}\` shows the drills that are.`,
@@ -98,11 +98,14 @@ function episodeOf(
   const hitsLeader = victims.hit.some(({ id }) => id === victims.leader)
   // A load balancer of AWS takes ten seconds to drop a dead master.
   const own = (cloud.limits.isSlow && !hitsLeader ? undefined : drill.bounds?.(hitsLeader)) ?? usualBounds
+  const givenMs = drill.forMs && forMs
+  const isBrief = requested === 'random' || givenMs !== undefined
+  const adapted = healing && victims.hit[0].role === 'master' ? withHealing(drill, healing, isBrief) : drill
   return {
-    drill,
+    drill: adapted,
     victims,
     before,
-    forMs: drill.forMs && (forMs ?? drill.forMs),
+    forMs: givenMs ?? adapted.forMs,
     bounds: limitsOf(setting, own),
   }
 }

@@ -63,6 +63,11 @@ export function mayLoseMore(observation: Observation): number | undefined {
   return known.length === each.length ? Math.min(...known) : undefined
 }
 
+export const hasNewVoter = (before: Observation, now: Observation): boolean =>
+  (now.etcd.main?.members ?? []).some(
+    ({ id, voter }) => voter && !before.etcd.main?.members.some((member) => member.id === id),
+  )
+
 /** Whether only kubelets' Leases are missing, which each kubelet creates a few seconds after its node. */
 export const lacksOnlyLeases = (observation: Observation, expected: StrengthExpectation): boolean =>
   strengthConditions(observation, expected).every(({ name, missing }) => !missing || name === leases)
@@ -89,20 +94,22 @@ export const missingStrength = (observation: Observation, expected: StrengthExpe
 const condition = (name: string, missing: string | undefined): StrengthCondition =>
   missing ? { name, missing } : { name }
 
-/** The masters, and the group of a worker that was killed. */
+/** The masters, and a machine that was killed with its group. */
 const running = ({ inventory }: Observation, replaced: StrengthExpectation['replaced']): Machine[] =>
   inventory.machines.filter(
-    ({ role, group, state }) =>
-      state === 'running' && (role === 'master' || group === replaced?.machine.group),
+    ({ id, role, group, state }) =>
+      state === 'running' &&
+      (role === 'master' || group === replaced?.machine.group || id === replaced?.machine.id),
   )
 
-/** A host keeps its name after a restart. Its clock differs from ours, so its boot time is compared with its previous one. */
+/**
+ * A host keeps its name after a restart, although it may be a spare then. Its clock differs from ours, so its boot time is
+ * compared with its previous one.
+ */
 function isSuccessor(machine: Machine, replaced: StrengthExpectation['replaced']): boolean {
-  if (machine.group !== replaced?.machine.group || replaced.siblings?.includes(machine.id)) return false
-  return (
-    machine.id !== replaced.machine.id ||
-    Date.parse(machine.bootedAt) > Date.parse(replaced.machine.bootedAt) + bootRoundingMs
-  )
+  if (machine.id === replaced?.machine.id)
+    return Date.parse(machine.bootedAt) > Date.parse(replaced.machine.bootedAt) + bootRoundingMs
+  return machine.group === replaced?.machine.group && !replaced.siblings?.includes(machine.id)
 }
 
 function machinesCondition(

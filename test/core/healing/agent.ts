@@ -63,7 +63,7 @@ function reportOf(host: Host, serving: readonly Host[]): HostReport {
     unfit: host.isMounted ? (isStandingBy ? host.lacks : undefined) : 'its disk is not mounted',
     lostData: hasLostData ? 'the log is missing' : undefined,
     fingerprint: host.fingerprint,
-    version: host.version,
+    kubernetesVersion: host.version,
     reaches: serving.map(({ name }) => name),
     pause: host.pause,
   }
@@ -128,6 +128,7 @@ function lead(world: World, self: Host, agent: Agent, etcd: Etcd, pool: Pool): v
     masters,
     afterMs,
     isBooting,
+    isDrilled: self.isDrilled,
     clocks,
   })
   agent.notes = notes

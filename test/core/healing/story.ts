@@ -39,6 +39,7 @@ const changes: Record<string, Change> = {
   'sleeps-after-record': sleeps(true),
   locks: sets({ pause: 'an operator is changing the cluster' }),
   unlocks: sets({ pause: undefined }),
+  'is-drilled': sets({ isDrilled: true }),
   'cannot-join': sets({ cannotJoin: true }),
   'is-edited': (host) => Object.assign(host, { fingerprint: host.name }),
   lacks: (host, what) => Object.assign(host, { lacks: `it lacks ${what}` }),

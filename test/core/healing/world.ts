@@ -22,6 +22,7 @@ export interface Host {
   cannotJoin: boolean
   lacks?: string | undefined
   pause?: string | undefined
+  isDrilled?: boolean
   version: string
   fingerprint: string
   /** The latest generation that it has seen. */

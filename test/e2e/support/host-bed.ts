@@ -1,8 +1,10 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import { type Home, resolveHome } from '../../../src/base/system/home.ts'
+import { initPid } from '../../../src/clouds/local/machine/machine.ts'
 import { get, type KubeList, type Target } from './client.ts'
 import { isNearStall, watchDisk } from './disk.ts'
 import { followAt, type OnLine, runAt } from './operator.ts'
@@ -10,7 +12,7 @@ import { beyondOverload } from './overload.ts'
 import { isSoak } from './place.ts'
 import { watchProcessors } from './processors.ts'
 import type { HostKind } from './ssh-host-root.ts'
-import { startHosts, stopHosts, type TestHost } from './ssh-hosts.ts'
+import { restartHost, startHosts, stopHosts, type TestHost } from './ssh-hosts.ts'
 import { defined, eventually } from './wait.ts'
 import { describeRun, startWriter, timeOf } from './writer.ts'
 
@@ -92,6 +94,29 @@ export function hostBed(letters: string, kind?: HostKind) {
     for (const folder of folders) await rm(folder, { recursive: true, force: true })
   })
   return bed
+}
+
+/** A test host ends when it reboots, so this starts it again, as its firmware would. @returns the hosts that it started */
+export function bootAgain(bed: ReturnType<typeof hostBed>): string[] {
+  const reboots: string[] = []
+  let isOver = false
+  let firmware: Promise<unknown> | undefined
+  async function watch(one: TestHost): Promise<void> {
+    while (!isOver) {
+      await sleep(500)
+      if (await initPid(one.machine)) continue
+      reboots.push(one.name)
+      await restartHost(bed.home, one).catch((error) => console.log(`${one.name} does not boot: ${error}`))
+    }
+  }
+  beforeAll(() => {
+    firmware = Promise.all(bed.hosts.map(watch))
+  })
+  afterAll(async () => {
+    isOver = true
+    await firmware
+  })
+  return reboots
 }
 
 export const convertTo = (letters: string): string[] => [

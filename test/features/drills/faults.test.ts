@@ -72,6 +72,71 @@ test('a leader with a slow disk has to go, and a leader that was not hit has to 
   expect(lost.report.judgement.reasons).toEqual([expect.stringMatching(/lost the lead/)])
 })
 
+/** Like existing hosts: no volumes, and no load balancer that reports its targets. */
+function onHosts(healing) {
+  Object.assign(cluster.context.cloud, { faults: { hasVolumes: false }, endpointTargets: undefined })
+  return { healing }
+}
+
+test('without a load balancer that reports, the apiservers are asked whether they are ready', async () => {
+  const { report } = await run('hang-apiserver', {}, onHosts(undefined))
+
+  expect(report.judgement).toEqual({ passed: true, reasons: [] })
+})
+
+test('with a spare, a killed master hangs until it has lost its place, and then reboots', async () => {
+  const victim = idOf('c')
+  cluster.onFault = () => setTimeout(() => cluster.renewed.add('c'), 300)
+
+  const { report } = await run('kill-master', { on: victim }, onHosts({ afterMs: 200, hasSpare: true }))
+
+  expect(cluster.actions).toEqual([`hang-machine ${victim}`, `undo ${victim}`, `kill ${victim}`])
+  expect(report.judgement).toEqual({ passed: true, reasons: [] })
+  expect(report.faults[0].lastedMs).toBeGreaterThanOrEqual(300)
+})
+
+test('a drill fails if no spare takes over, or if one does too early', async () => {
+  const hosts = onHosts({ afterMs: 60_000, hasSpare: true })
+  const waiting = { ...drillNamed('hang-machine'), untilSwap: 'then-continue' }
+
+  const never = await run('', { drill: waiting, on: idOf('c') }, hosts)
+  cluster.onFault = () => cluster.renewed.add('c')
+  const early = await run('hang-machine', { on: idOf('c') }, hosts)
+
+  expect(never.report.judgement.reasons).toEqual([expect.stringContaining('no spare took the place')])
+  expect(early.report.judgement.reasons).toEqual([expect.stringContaining('was replaced')])
+})
+
+test('existing hosts lose their data only if they heal', async () => {
+  cluster.onFault = () => cluster.renewed.add('c')
+
+  await expect(run('lose-volumes', {}, onHosts(undefined))).rejects.toMatchObject({ code: 'drill-refused' })
+  const hosts = onHosts({ afterMs: 60_000, hasSpare: false })
+  const { report } = await run('lose-volumes', { on: idOf('c') }, hosts)
+
+  expect(cluster.actions).toEqual([`lose-data ${idOf('c')}`, `undo ${idOf('c')}`])
+  expect(report.judgement).toEqual({ passed: true, reasons: [] })
+})
+
+test.each([
+  ['hang-machine', {}, { afterMs: 300_000, hasSpare: true }, 480_000],
+  ['hang-machine', { forMs: 5_000 }, { afterMs: 300_000, hasSpare: true }, 5_000],
+  ['hang-machine', {}, { afterMs: 300_000, hasSpare: false }, 20_000],
+  ['hang-machine', {}, { afterMs: 3_600_000, hasSpare: true }, 20_000],
+  ['partition', {}, { afterMs: 300_000, hasSpare: true }, 20_000],
+  ['kill-master', {}, { afterMs: 300_000, hasSpare: false }, undefined],
+])('%s with %j on hosts with %j lasts at most %s ms', async (name, request, healing, forMs) => {
+  const setting = { ...cluster.context, ...onHosts(healing) }
+
+  const episode = nextEpisode(
+    setting,
+    { drill: drillNamed(name), ...request },
+    await setting.observer.observe(),
+  )
+
+  expect(episode.forMs).toBe(forMs)
+})
+
 test('a fault ends early if no write succeeds any more', async () => {
   cluster.onFault = () => {
     cluster.endpoint.behaviour = 'error'

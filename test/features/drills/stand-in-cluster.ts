@@ -25,6 +25,8 @@ export interface StandInCluster {
   leaders: Record<EtcdName, string>
   /** Members that are learners. */
   learners: Set<string>
+  /** The seats whose members were replaced. */
+  renewed: Set<string>
   /** How the endpoint behaves for how long after a kill. */
   outage: { behaviour: StandIn['behaviour']; forMs: number }
   replaceAfterMs: number | undefined
@@ -68,6 +70,7 @@ export async function startStandInCluster(): Promise<StandInCluster> {
     actions: [],
     leaders: { main: memberId('b'), events: memberId('a') },
     learners: new Set(),
+    renewed: new Set(),
     outage: { behaviour: 'error', forMs: 0 },
     replaceAfterMs: 200,
     onFault: () => {},
@@ -195,7 +198,8 @@ function etcdGateway(
   const server = createServer(
     { key: pki.serverKey, cert: pki.serverCert, ca: pki.ca, requestCert: true, rejectUnauthorized: true },
     (request, response) => {
-      const member_id = memberId(seat)
+      const idOf = (one: string) => (cluster.renewed.has(one) ? memberId(one).slice(1) : memberId(one))
+      const member_id = idOf(seat)
       const status = {
         header: { member_id },
         leader: cluster.leaders[etcd],
@@ -203,7 +207,7 @@ function etcdGateway(
         raftAppliedIndex: '499',
       }
       const members = ['a', 'b', 'c'].map((s) => ({
-        ID: memberId(s),
+        ID: idOf(s),
         name: s,
         ...(cluster.learners.has(s) ? { isLearner: true } : {}),
       }))

@@ -134,6 +134,7 @@ function answer(
   const { behaviour } = stand
   if (behaviour === 'hang') return 'silence'
   if (behaviour === 'error') return reply(503, { message: 'not now' })
+  if (url.pathname === '/readyz') return reply(200, {})
   const [, namespace, rest] =
     /^\/api\/v1\/namespaces(?:\/([^/]+))?(?:\/(configmaps))?$/.exec(url.pathname) ?? []
   if (url.pathname.includes('kube-node-lease')) {

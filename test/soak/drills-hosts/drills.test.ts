@@ -3,14 +3,18 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { sh } from '../../e2e/support/administrator.ts'
 import { lenient, traces } from '../../e2e/support/drills.ts'
-import { hostBed } from '../../e2e/support/host-bed.ts'
+import { bootAgain, hostBed } from '../../e2e/support/host-bed.ts'
+import { votersOf } from '../../e2e/support/pool.ts'
+import { eventually } from '../../e2e/support/wait.ts'
 
-const bed = hostBed('abc')
+const bed = hostBed('abcd')
+const reboots = bootAgain(bed)
 
-test('three masters share an address, and a drill is not run without consent', async () => {
-  const hosts = bed.hosts.map(({ name, ssh }) => ({ name, role: 'master', ...ssh }))
+test('three masters and a spare share an address, and a drill is not run without consent', async () => {
+  const hosts = bed.hosts.map(({ name, ssh }, at) => ({ name, role: at < 3 ? 'master' : 'spare', ...ssh }))
   const addons = { storage: false, loadBalancer: false, metricsServer: false }
-  const spec = { cloud: 'hosts', hosts, addons, balancer: { kind: 'vip', address: bed.address(100) } }
+  const balancer = { kind: 'vip', address: bed.address(100) }
+  const spec = { cloud: 'hosts', hosts, addons, balancer, repair: { after: '45s', boot: '30s' } }
   const file = join(bed.computer, 'farm.yaml')
   await writeFile(
     file,
@@ -25,7 +29,7 @@ test('three masters share an address, and a drill is not run without consent', a
   const sharedDisk = await bed.start(['drill', 'run', 'full-disk', '--yes', '-o', 'json'])
 
   const refused = offers.filter(({ refusal }) => refusal).map(({ name }) => name)
-  expect(refused).toEqual(['lose-volumes', 'kill-worker', 'lose-zone', 'store-down'])
+  expect(refused).toEqual(['lose-zone', 'store-down'])
   expect(unasked.out).toContain('drill-not-confirmed')
   expect(sharedDisk.out).toContain('etcd shares its disk')
 })
@@ -36,15 +40,48 @@ async function passes(name: string) {
   expect(out, said).toContain('"reports"')
   const [{ judgement, consistency, verdict, faults }] = JSON.parse(out).reports
   console.log(
-    `${name}: ${verdict.failed} of ${verdict.sent} failed, gap ${Math.round(verdict.longestGapMs)} ms`,
+    `${name}: ${verdict.failed} of ${verdict.sent} failed, gap ${Math.round(verdict.longestGapMs)} ms, ` +
+      `the fault lasted ${faults[0].lastedMs} ms, full strength after ${faults[0].fullStrengthMs} ms`,
   )
   expect(judgement, said).toEqual({ passed: true, reasons: [] })
   expect(consistency.linearizable).toBe('yes')
   expect(faults[0].detectedMs, 'the drill has seen its fault').toBeGreaterThan(0)
   for (const host of bed.hosts) expect((await sh(host, traces)).trim()).toBe('')
+  return faults[0].machines[0]
 }
 
-test.each(['partition', 'hang-machine', 'hang-etcd', 'kill-apiserver', 'expired-certificate'])('%s', passes)
+const voters = () => Promise.any(bed.hosts.map(votersOf))
+const untilSpareIs = (name: string) =>
+  eventually('it is the spare', 120_000, async () =>
+    expect(await bed.run(['validate', 'cluster', 'farm'])).toMatch(
+      new RegExp(`Hosts heal themselves +yes +spare: ${name}`),
+    ),
+  )
+
+test('kill-master lets the spare take over, and the master returns as the spare', async () => {
+  const victim = await passes('kill-master')
+
+  expect(reboots).toEqual([victim])
+  expect(await voters()).toHaveProperty('host-d')
+  await untilSpareIs(victim)
+})
+
+test('lose-volumes gives a master a new member, and keeps its old data', async () => {
+  const before = await voters()
+
+  const victim = await passes('lose-volumes')
+
+  const after = await voters()
+  expect(Object.keys(after).sort()).toEqual(Object.keys(before).sort())
+  expect(after[victim]).not.toBe(before[victim])
+  await sh(bed.host(victim.at(-1)), 'ls -d /var/lib/holdfast/etcd-2*/member/wal')
+})
+
+test('hang-machine lets the spare replace the leader, although two drills have just cost a member', async () => {
+  await untilSpareIs(await passes('hang-machine'))
+})
+
+test.each(['partition', 'hang-etcd', 'kill-apiserver', 'expired-certificate'])('%s', passes)
 
 test('a drill works although the operator reaches nothing but SSH', async () => {
   const rule = `ip saddr ${bed.address(1)} tcp dport != 22 reject with tcp reset`

@@ -1,13 +1,10 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { afterAll, beforeAll, expect, test } from 'vitest'
-import { initPid } from '../../../src/clouds/local/machine/machine.ts'
+import { beforeAll, expect, test } from 'vitest'
 import { kubectl, sh } from '../../e2e/support/administrator.ts'
 import { ensure, isReady, nodes, type Target, targetIn } from '../../e2e/support/client.ts'
-import { hostBed } from '../../e2e/support/host-bed.ts'
+import { bootAgain, hostBed } from '../../e2e/support/host-bed.ts'
 import { followAt, type OnLine } from '../../e2e/support/operator.ts'
-import { restartHost } from '../../e2e/support/ssh-hosts.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 
 /** Three masters that share an address, and two workers. */
@@ -15,19 +12,7 @@ const bed = hostBed('abcde')
 const { start, run, host } = bed
 let target: Target
 
-/** A test host ends when it reboots, so this starts it again, as its firmware would. */
-const reboots: string[] = []
-let isOver = false
-let firmware: Promise<unknown> | undefined
-
-async function bootAgain(one: (typeof bed.hosts)[number]): Promise<void> {
-  while (!isOver) {
-    await sleep(500)
-    if (await initPid(one.machine)) continue
-    reboots.push(one.name)
-    await restartHost(bed.home, one).catch((error) => console.log(`${one.name} does not boot: ${error}`))
-  }
-}
+const reboots = bootAgain(bed)
 
 /** Prints the command's events, without repetitions. */
 async function follow(words: readonly string[], onLine: OnLine = () => {}) {
@@ -77,12 +62,6 @@ beforeAll(async () => {
     ...targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf')),
     server: `https://${balancer.address}:6443`,
   }
-  firmware = Promise.all(bed.hosts.map(bootAgain))
-})
-
-afterAll(async () => {
-  isOver = true
-  await firmware
 })
 
 test('no request fails while all hosts are patched and rebooted, although the command is killed', async () => {

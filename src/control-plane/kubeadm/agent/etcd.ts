@@ -5,7 +5,7 @@ import { command, ctr, etcdToolsFolder } from '../../../agent/command.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { readIfThere, writeDurably } from '../../../agent/files.ts'
 import { messageOf } from '../../../base/errors.ts'
-import { makeFolder } from '../../../base/system/files.ts'
+import { freeBytes, makeFolder } from '../../../base/system/files.ts'
 import { revisionsPerGeneration } from '../../../core/quorum/records.ts'
 import { type EtcdClient, etcdClient } from '../../../kube/etcd/client.ts'
 import { flagIn, imageIn } from '../manifests/static-pod.ts'
@@ -97,3 +97,10 @@ async function withContainer(image: string, use: (pid: number) => Promise<void>)
     await remove()
   }
 }
+
+/** Two segments of etcd's log, and room to keep writing. */
+const reserveBytes = 400e6
+
+/** Positive if the disk of this folder has no room for so much data of a new member. */
+export const lackingMbFor = async (folder: string, dataBytes: number): Promise<number> =>
+  Math.ceil((dataBytes + reserveBytes - (await freeBytes(folder))) / 1e6)

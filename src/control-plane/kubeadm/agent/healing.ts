@@ -19,7 +19,7 @@ import { demoteNode } from '../observe/nodes.ts'
 import { inKubernetes } from '../paths.ts'
 import type { PoolAddress } from '../settings.ts'
 import { ownReporter } from './own-report.ts'
-import { readMemory, uptimeMs } from './own-state.ts'
+import { lockHolder, readMemory, uptimeMs } from './own-state.ts'
 import { type ObservedPool, poolObserver } from './pool.ts'
 import { readSpareManifests } from './spare.ts'
 import { ownManifests } from './static-pods.ts'
@@ -150,6 +150,7 @@ async function lead(
   before: Leading | undefined,
 ): Promise<Leading> {
   const { self, bootMs } = options
+  const isDrilled = (await lockHolder()) === 'drill'
   const [atMs, pause, isBooting] = [performance.now(), whyPaused(pool), uptimeMs() < bootMs]
   const clocks = advancePool(
     before?.clocks ?? new Map(),
@@ -157,7 +158,7 @@ async function lead(
     atMs - (before?.atMs ?? atMs),
     isBooting || !!pause,
   )
-  const { step, record, notes } = decideHealing({ ...pool, ...options, isBooting, clocks })
+  const { step, record, notes } = decideHealing({ ...pool, ...options, isBooting, isDrilled, clocks })
   // Leadership is no lock. Of two agents that decide at once, only one can store its record.
   const mayAct = record ? await pool.store(record) : true
   const isActing = step !== undefined && mayAct
@@ -179,7 +180,15 @@ async function lead(
     atMs,
     demotedMs: isDemoting ? atMs : (before?.demotedMs ?? 0),
     hasActed: taken !== undefined,
-    leadership: { self, voters: names(voters), serving, reached: [...new Set(reached)], pause, isBooting },
+    leadership: {
+      self,
+      voters: names(voters),
+      serving,
+      reached: [...new Set(reached)],
+      // A drill must be able to undo its fault, so no host is switched off meanwhile.
+      pause: pause ?? (isDrilled ? 'a drill is running' : undefined),
+      isBooting,
+    },
     notes: notes.map((note) =>
       problem && note.host === step?.host ? { ...note, text: `${note.text}; etcd says: ${problem}` } : note,
     ),

@@ -2,11 +2,11 @@ import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { messageOf } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
-import { freeBytes } from '../../../base/system/files.ts'
 import type { OwnState } from '../../../core/healing/own.ts'
 import type { HostReport } from '../../../core/healing/pool.ts'
 import { controlPlaneFingerprint } from '../manifests/fingerprint.ts'
 import { dataFolderIn, imagesIn, type Manifests, versionIn } from '../manifests/static-pod.ts'
+import { lackingMbFor } from './etcd.ts'
 import { provideImages } from './kubeadm.ts'
 import { kubeletProblem } from './kubelet-restarts.ts'
 import { type MemberMemory, ownPause, remember, whyDataLost, whyUnmounted } from './own-state.ts'
@@ -14,14 +14,12 @@ import { generationIn, type Probe } from './pool.ts'
 import { readSpareManifests } from './spare.ts'
 import { ownManifests } from './static-pods.ts'
 
-/** Two segments of etcd's log, and room to keep writing. */
-const reserveBytes = 400e6
 const inspectEveryMs = 30_000
 
 /** The findings that take several processes, so they are not repeated for each report. */
 interface Inspection {
   fingerprint?: string
-  version?: string | undefined
+  kubernetesVersion?: string | undefined
   lacks?: string | undefined
 }
 
@@ -29,7 +27,7 @@ async function inspect(manifests: Manifests, isSpare: boolean): Promise<Inspecti
   const fingerprint = await controlPlaneFingerprint(localHost(), manifests)
   return {
     fingerprint,
-    version: versionIn(manifests),
+    kubernetesVersion: versionIn(manifests),
     lacks: isSpare ? await whyLacking(manifests) : undefined,
   }
 }
@@ -50,7 +48,12 @@ function inspector(): (manifests: Manifests, isSpare: boolean) => Inspection {
     if (!isRunning && (key !== last.key || performance.now() - last.atMs > inspectEveryMs)) {
       isRunning = true
       void inspect(manifests, isSpare)
-        .catch((error: unknown): Inspection => ({ version: versionIn(manifests), lacks: messageOf(error) }))
+        .catch(
+          (error: unknown): Inspection => ({
+            kubernetesVersion: versionIn(manifests),
+            lacks: messageOf(error),
+          }),
+        )
         .then((found) => {
           last = { key, atMs: performance.now(), found }
           isRunning = false
@@ -63,10 +66,10 @@ function inspector(): (manifests: Manifests, isSpare: boolean) => Inspection {
 /** A learner gets a snapshot, and then makes its database from it. */
 async function whyNoRoom(manifests: Manifests, probes: readonly Probe[]): Promise<string | undefined> {
   const folder = dataFolderIn(manifests)
-  const neededBytes = 2 * Math.max(...probes.map(({ status }) => status?.dbSizeBytes ?? 0)) + reserveBytes
   let existing = folder
   while (!existsSync(existing)) existing = dirname(existing)
-  const lackingMb = Math.ceil((neededBytes - (await freeBytes(existing))) / 1e6)
+  const sizeBytes = Math.max(...probes.map(({ status }) => status?.dbSizeBytes ?? 0))
+  const lackingMb = await lackingMbFor(existing, 2 * sizeBytes)
   return lackingMb > 0 ? `the disk of ${folder} lacks ${lackingMb} MB` : undefined
 }
 
@@ -91,7 +94,7 @@ export function ownReporter(name: string): OwnReporter {
     const unmounted = serves ? undefined : whyUnmounted(memory)
     if (serves || (isStandingBy && !unmounted))
       await remember(manifests, Math.max(memory?.generation ?? 0, generation))
-    const { fingerprint, version, lacks } = inspected(manifests, isStandingBy)
+    const { fingerprint, kubernetesVersion, lacks } = inspected(manifests, isStandingBy)
     // Without a memory of its disk, a missing mount would look like lost data.
     const mayHaveLost = memory && !unmounted && running.etcd && !own?.status
     return {
@@ -103,7 +106,7 @@ export function ownReporter(name: string): OwnReporter {
       unfit: unmounted ?? (isStandingBy ? (lacks ?? (await whyNoRoom(manifests, probes))) : undefined),
       lostData: mayHaveLost ? await whyDataLost(name, manifests) : undefined,
       fingerprint,
-      version,
+      kubernetesVersion,
       reaches: probes.flatMap((one) => (one.members ? one.name : [])),
       pause: await ownPause(),
     }

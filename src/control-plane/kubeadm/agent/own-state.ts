@@ -25,13 +25,17 @@ const runsKubeadm = (): boolean =>
     }
   })
 
-const isLocked = async (): Promise<boolean> =>
-  existsSync(paths.operatorLockFile) &&
-  !(await succeeds(command('flock', ['--shared', '--nonblock', paths.operatorLockFile, 'true'])))
+/** Who holds the operator's lock on this host. */
+export async function lockHolder(): Promise<'drill' | 'operator' | undefined> {
+  const file = paths.operatorLockFile
+  if (!existsSync(file) || (await succeeds(command('flock', ['--shared', '--nonblock', file, 'true']))))
+    return undefined
+  return readFileSync(file, 'utf8').startsWith(paths.drillHolder) ? 'drill' : 'operator'
+}
 
-/** What an operator is doing on this host, or has not finished. */
+/** What an operator is doing on this host, or has not finished. A drill does not count, because it tests healing. */
 export async function ownPause(): Promise<string | undefined> {
-  if (await isLocked()) return 'an operator is changing the cluster'
+  if ((await lockHolder()) === 'operator') return 'an operator is changing the cluster'
   if (namesIn(stoppedFolder).length > 0) return 'a component is stopped on purpose'
   if (namesIn(paths.recoveryManifests).length > 0) return 'a recovery is unfinished'
   if (existsSync(paths.placeholderMark)) return 'a restore is unfinished'

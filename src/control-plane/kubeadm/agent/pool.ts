@@ -22,11 +22,8 @@ const folder = '/holdfast/healing/'
 const recordKey = `${folder}record`
 const reportKey = (host: string): string => `${folder}hosts/${host}`
 
-/** `version` is the field of every format's own version. */
-type StoredReport = Omit<HostReport, 'version'> & { kubernetesVersion?: string | undefined }
-
-export const hostReportFormat: Format<StoredReport> = jsonFormat(
-  object<StoredReport>({
+export const hostReportFormat: Format<HostReport> = jsonFormat(
+  object<HostReport>({
     isStandingBy: boolean,
     unfit: optional(string),
     lostData: optional(string),
@@ -126,8 +123,7 @@ export function poolObserver(self: string, addresses: readonly PoolAddress[]): P
       const { items } = await client.range(folder)
       const hosts = probes.map((host): PoolHost => {
         const { value, modRevision = 0 } = items.find(({ key }) => key === reportKey(host.name)) ?? {}
-        const found = value ? hostReportFormat.tryParse(value, reportKey(host.name)) : undefined
-        const report = found && { ...found, version: found.kubernetesVersion }
+        const report = value ? hostReportFormat.tryParse(value, reportKey(host.name)) : undefined
         const isReporting = isRecent(host.name, modRevision) && report !== undefined
         return { name: host.name, member: describeMember(host, list), report, isReporting }
       })
@@ -151,8 +147,8 @@ export function poolObserver(self: string, addresses: readonly PoolAddress[]): P
           ),
       }
     },
-    async report({ client }, { version, ...report }) {
-      const text = hostReportFormat.write({ ...report, kubernetesVersion: version })
+    async report({ client }, report) {
+      const text = hostReportFormat.write(report)
       if (text === written.text && performance.now() - written.atMs < reportEveryMs) return
       await client.put(reportKey(self), text)
       written = { text, atMs: performance.now() }

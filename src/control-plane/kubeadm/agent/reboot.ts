@@ -1,18 +1,16 @@
-import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { printVerdict } from '../../../agent/program.ts'
 import { messageOf, succeeds } from '../../../base/errors.ts'
 import { type Voter, whyNeeded } from '../../../core/quorum/may-reboot.ts'
-import { kubeApi } from '../../../kube/api/api.ts'
 import { type EtcdMember, etcdClient } from '../../../kube/etcd/client.ts'
-import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { apiPortIn, hostIn } from '../manifests/static-pod.ts'
-import { gatewayUnit, inKubernetes } from '../paths.ts'
+import { gatewayUnit } from '../paths.ts'
 import { rebootCommand } from '../reboot/command.ts'
 import { ownMember } from './etcd.ts'
-import { ownPause } from './own-state.ts'
+import { lockHolder, ownPause } from './own-state.ts'
+import { adminApi } from './restart.ts'
 import { isActive, ownManifests, restartApiserver } from './static-pods.ts'
 
 /** Another master takes the shared address within this time. */
@@ -52,6 +50,7 @@ async function prepareReboot(): Promise<string | undefined> {
   if (!etcd && !apiserver) return undefined
   const pause = await ownPause()
   if (pause) return pause
+  if (await lockHolder()) return 'a drill is running'
   const own = await ownMember()
   try {
     const [{ memberId }, { members }] = await Promise.all([own.status(), own.memberList()])
@@ -73,10 +72,7 @@ async function observeVoter({
   clientUrls: [url = ''],
 }: EtcdMember): Promise<Voter & { id: string }> {
   if (!url) return { id, name: id, serves: false, isReady: false }
-  const file = inKubernetes('admin.conf')
-  const { ca = '', cert = '', key = '' } = parseKubeconfig(await readFile(file, 'utf8'), file)
-  const server = `https://${hostIn(url)}:${apiPortIn(ownManifests())}`
-  const api = kubeApi({ server, serverName: 'kubernetes', ca, cert, key, timeoutMs })
+  const api = await adminApi(`https://${hostIn(url)}:${apiPortIn(ownManifests())}`)
   const member = etcdClient({ ...(await readEtcdClientPki()), endpoints: [url], timeoutMs })
   const [serves, isReady] = await Promise.all([
     succeeds(member.memberList({ linearizable: true })),

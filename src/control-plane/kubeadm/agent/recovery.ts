@@ -5,7 +5,7 @@ import { command } from '../../../agent/command.ts'
 import { snapshotOf } from '../../../agent/etcd/standalone.ts'
 import { readIfThere, writeIfChanged } from '../../../agent/files.ts'
 import { HoldfastError } from '../../../base/errors.ts'
-import { freeBytes, makeFolder } from '../../../base/system/files.ts'
+import { makeFolder } from '../../../base/system/files.ts'
 import { timeLimitMs } from '../../../base/time-limit.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import type { Copy } from '../../../core/quorum/recovery.ts'
@@ -13,7 +13,7 @@ import { readLogEnd } from '../../../kube/etcd/wal.ts'
 import { withoutFounding } from '../manifests/etcd-guard.ts'
 import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../manifests/static-pod.ts'
 import * as paths from '../paths.ts'
-import { clusterUuid, copyEtcdTools, generationOf, ownMember } from './etcd.ts'
+import { clusterUuid, copyEtcdTools, generationOf, lackingMbFor, ownMember } from './etcd.ts'
 import { setAside } from './master.ts'
 import { killPods, manifestPath, moveIfThere, ownManifests, processOf } from './static-pods.ts'
 
@@ -116,9 +116,6 @@ export async function snapshotData({ folder }: { folder: string }): Promise<void
   await snapshotOf(folder, paths.recoverySnapshot)
 }
 
-/** Two segments of the new member's log, and room for the present member to keep writing. */
-const reserveBytes = 400e6
-
 /**
  * A full disk would end the present member, on all masters at once. The snapshot and the new data may share a disk.
  * @throws HoldfastError `member-not-rebuilt`
@@ -129,7 +126,7 @@ export async function checkRoom({ sizeBytes }: { sizeBytes: number }): Promise<v
   for (const folder of folders) makeFolder(folder)
   const copies = statSync(folders[0]).dev === statSync(folders[1]).dev ? 2 : 1
   for (const folder of folders) {
-    const lackingMb = Math.ceil((copies * sizeBytes + reserveBytes - (await freeBytes(folder))) / 1e6)
+    const lackingMb = await lackingMbFor(folder, copies * sizeBytes)
     if (lackingMb > 0)
       throw new HoldfastError(
         'member-not-rebuilt',

@@ -6,6 +6,7 @@ import { podLogTail, runsOf, unitLogTail, whyNotStarted } from '../../../agent/s
 import { messageOf } from '../../../base/errors.ts'
 import { until, untilClear } from '../../../base/until.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
@@ -51,18 +52,16 @@ async function untilWorking({ name, pid, problem, crash }: Watched): Promise<voi
 const problemAt = async (url: string | undefined): Promise<string | undefined> =>
   url === undefined || (await isHealthy(url)) ? undefined : `${url} does not report that it is healthy`
 
-/** An apiserver may be ready and yet refuse its administrators, who could then not repair it. */
-async function apiserverError(): Promise<string | undefined> {
+/** One master's own apiserver, with this master's admin.conf. The caller closes it. */
+export async function adminApi(server: string): Promise<KubeApi> {
   const file = inKubernetes('admin.conf')
   const { ca = '', cert = '', key = '' } = parseKubeconfig(await readFile(file, 'utf8'), file)
-  const api = kubeApi({
-    server: ownApiserverUrl(ownManifests()),
-    serverName: 'kubernetes',
-    ca,
-    cert,
-    key,
-    timeoutMs: 5_000,
-  })
+  return kubeApi({ server, serverName: 'kubernetes', ca, cert, key, timeoutMs: 5_000 })
+}
+
+/** An apiserver may be ready and yet refuse its administrators, who could then not repair it. */
+async function apiserverError(): Promise<string | undefined> {
+  const api = await adminApi(ownApiserverUrl(ownManifests()))
   try {
     await api.rawGet(readinessPath)
     await api.get('/api/v1/nodes?limit=1')

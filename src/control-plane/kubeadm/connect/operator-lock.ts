@@ -4,7 +4,8 @@ import { hostname, userInfo } from 'node:os'
 import { HoldfastError } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { timestamp } from '../../../base/time-limit.ts'
-import { operatorLockFile } from '../paths.ts'
+import type { LockOptions } from '../../control-plane.ts'
+import { drillHolder, operatorLockFile } from '../paths.ts'
 
 /**
  * Locks a file on a master for as long as this operator keeps writing to it. The kernel releases the lock when the
@@ -31,8 +32,9 @@ export async function withOperatorLock<T>(
   cluster: string,
   masters: readonly SshHost[],
   action: () => Promise<T>,
+  { isDrill }: LockOptions = {},
 ): Promise<T> {
-  const holder = `${userInfo().username} on ${hostname()}, since ${timestamp()}`
+  const holder = `${isDrill ? drillHolder : ''}${userInfo().username} on ${hostname()}, since ${timestamp()}`
   const locks = masters.map((master) => lockOn(master, holder))
   const renewAll = () => Promise.all(locks.map((lock) => lock.renew()))
   const renewal = setInterval(renewAll, renewEveryMs)

@@ -2,6 +2,11 @@ import { existsSync, openSync } from 'node:fs'
 import { readdir, readFile, realpath, rm, stat, statfs, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { command } from '../../../agent/command.ts'
+import { keepData } from '../../../control-plane/kubeadm/agent/master.ts'
+import { ownPause, readMemory } from '../../../control-plane/kubeadm/agent/own-state.ts'
+import { isActive, ownManifests } from '../../../control-plane/kubeadm/agent/static-pods.ts'
+import { dataFolderIn, flagIn } from '../../../control-plane/kubeadm/manifests/static-pod.ts'
+import { agentUnit } from '../../../control-plane/kubeadm/paths.ts'
 import { cannotInject, pidOf } from './processes.ts'
 import { saveUndo, signal } from './undo.ts'
 
@@ -45,6 +50,21 @@ export async function fillDisk(isOnVolume: boolean): Promise<void> {
   // A file system reserves a few of its free blocks, but fallocate takes all others before it fails.
   await allocate(bfree).catch(() => allocate(bavail))
   signal(pid, 'SIGKILL')
+}
+
+/** @returns a function that takes the data away from etcd on an existing host. It is kept like that of any former member. */
+export async function dataLoser(): Promise<() => Promise<void>> {
+  const [pid, manifests] = [await pidOf('etcd'), ownManifests()]
+  if (!(await readMemory()) || !(await isActive(agentUnit)))
+    throw cannotInject('its agent does not heal it. Run `holdfast update cluster`')
+  if (flagIn(manifests, 'etcd', 'wal-dir'))
+    throw cannotInject('a member with --wal-dir does not join again by itself')
+  const pause = await ownPause()
+  if (pause) throw cannotInject(`healing is paused, because ${pause}`)
+  return async () => {
+    await keepData(dataFolderIn(manifests))
+    signal(pid, 'SIGKILL')
+  }
 }
 
 /** Something outside this folder that is on the same file system. */

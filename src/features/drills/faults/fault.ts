@@ -3,6 +3,8 @@ export type MachineFault =
   | { kind: 'kill' | 'hang'; component: Component }
   /** Stops the processes of Kubernetes, its pods and Holdfast. The kernel and SSH keep running. */
   | { kind: 'hang-machine' }
+  /** Kills etcd on an existing host, and sets its data aside. Only healing ends this fault. */
+  | { kind: 'lose-data' }
   | DropPackets
   /** Holdfast's volumes hold nothing but etcd's data. */
   | { kind: 'fill-disk'; isOnVolume: boolean }

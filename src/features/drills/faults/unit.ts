@@ -6,7 +6,7 @@ import { HoldfastError, hasCode, messageOf } from '../../../base/errors.ts'
 import { makeFolder, readIfThere, writeDurably } from '../../../base/system/files.ts'
 import { until } from '../../../base/until.ts'
 import { expiredCertificate } from './certificate.ts'
-import { fillDisk, slowDisk } from './disk.ts'
+import { dataLoser, fillDisk, slowDisk } from './disk.ts'
 import { type FaultOrder, faultFiles, faultUnit, type MachineFault } from './fault.ts'
 import { dropRules, dropTable, sshPortsIn } from './packets.ts'
 import { cannotInject, hang, machineHanger, pidOf } from './processes.ts'
@@ -88,6 +88,8 @@ async function prepare(fault: MachineFault): Promise<() => Promise<unknown>> {
     }
     case 'hang-machine':
       return machineHanger()
+    case 'lose-data':
+      return dataLoser()
     case 'drop-packets': {
       await command('nft', ['--version']).catch(() => {
         throw cannotInject('nft is missing. Install the package nftables')

@@ -5,8 +5,10 @@ import type { Machine } from '../../../core/inventory.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import { readLosses } from '../../../operations/cluster/losses.ts'
 import type { Cluster, Operation } from '../../../operations/operation.ts'
+import { healingOf } from '../../../spec/healing.ts'
 import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { apiClient, apiTarget, type KubeconfigSource } from '../api-client.ts'
+import type { HostHealing } from '../catalog.ts'
 import type { DrillContext, DrillRequest } from '../drill.ts'
 import { openInjector } from '../injector.ts'
 import { createObserver } from '../observation.ts'
@@ -53,9 +55,23 @@ export async function openDrillContext(
     observer,
     timing,
     injector: openInjector(cluster.provider, operation.home.cache),
+    healing: await hostHealing(cluster),
     nodeAddresses: () => nodeAddresses(kubeconfig),
     ...(cloud.faults.hasVolumes ? { lossesOn: (machines) => readLosses(cluster, machines) } : {}),
   }
+}
+
+/** At full strength, the agents' only notes are about spares that are not ready. */
+async function hostHealing({
+  declaration: { cluster },
+  provider,
+}: Cluster): Promise<HostHealing | undefined> {
+  const { hosts } = cluster.spec
+  const healing = hosts && healingOf(cluster.spec)
+  if (!healing?.isEnabled) return undefined
+  const notes = await provider.repairs?.(cluster)
+  const spares = (hosts ?? []).filter(({ role }) => role === 'spare')
+  return { afterMs: healing.afterMs, hasSpare: spares.length > (notes?.size ?? 0) }
 }
 
 async function ownApiserver(

@@ -49,12 +49,13 @@ export async function listDrills(operation: Operation, cluster: string): Promise
 
 /** Pure. */
 export function drillOffers(
-  context: Pick<DrillContext, 'cluster' | 'cloud'> & Pick<Choice, 'losses'>,
+  context: Pick<DrillContext, 'cluster' | 'cloud' | 'healing'> & Pick<Choice, 'losses'>,
   observation: Observation,
 ): DrillOffer[] {
   const refusalOf = (name: string): string | undefined => {
     const drill = drills.find((one) => one.name === name) ?? 'random'
-    const unsupported = drill === 'random' ? undefined : drill.unsupported?.(context.cloud.faults)
+    const unsupported =
+      drill === 'random' ? undefined : drill.unsupported?.(context.cloud.faults, context.healing)
     try {
       return unsupported ?? weaknessOf(observation) ?? void nextEpisode(context, { drill }, observation)
     } catch (error) {

@@ -11,6 +11,7 @@ import { drillNames, drills, killCluster, randomDrill } from '../catalog.ts'
 import { seededRandom } from '../choose-victim.ts'
 import type { ConsistencyOptions } from '../consistency/consistency.ts'
 import type { DrillMoment, DrillReport, DrillRequest, DrillTiming } from '../drill.ts'
+import type { Outcome } from '../judge.ts'
 import { runDrill as inject } from '../run.ts'
 import { nameOf } from '../schedule.ts'
 import type { Bounds } from '../verdict.ts'
@@ -77,13 +78,14 @@ export async function runDrill(
   const { application, probe, bounds = {}, force = false } = options
   const timing = { ...opened.timing, ...options.timing }
   const context = { ...opened, timing, application, probe, bounds, force, consistency, watch: view.watch }
-  // Two drills at once could cost the quorum, and so could a drill during a change.
-  const outcome = await withOperationLock(operation, cluster, async () => {
+  const underLock = async (): Promise<Outcome> => {
     await endLeftDrill(operation, cluster)
     return withDrillRecord(operation, cluster, nameOf(request), (own) =>
       inject({ ...context, ...own }, request, view.report),
     )
-  })
+  }
+  // Two drills at once could cost the quorum, and so could a drill during a change.
+  const outcome = await withOperationLock(operation, cluster, underLock, { isDrill: true })
   const report = { ...outcome.report, ...(seed === undefined ? {} : { seed }) }
   return writeReport(operation, { ...outcome, report }, options.reportFolder)
 }
