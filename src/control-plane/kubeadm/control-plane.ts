@@ -80,8 +80,8 @@ export function kubeadmControlPlane({
       }))
     },
     createKeys,
-    check({ isThorough, waiting }) {
-      const runOnce = () => checkHosts(fastAccess, declaration, isThorough)
+    check({ waiting, ...options }) {
+      const runOnce = () => checkHosts(fastAccess, declaration, options)
       return waiting ? waitForResults(runOnce, waiting) : runOnce()
     },
     // An administrator may have installed any version, and the plan checks the rest.

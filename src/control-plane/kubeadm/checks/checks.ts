@@ -30,12 +30,12 @@ import { sharedAddressErrors } from './check-balancer.ts'
 
 /**
  * What a working cluster on hosts needs, seen through one of its masters.
- * @param isThorough includes the add-ons, which may take minutes
+ * `isThorough` includes the add-ons, which may take minutes.
  */
 export async function checkHosts(
   access: Access,
   declaration: Declaration,
-  isThorough: boolean,
+  { isThorough, asApplied = false }: { isThorough: boolean; asApplied?: boolean },
 ): Promise<CheckResult[]> {
   const { balancer } = declaration.cluster.spec
   const apiservers = new Map(access.masters.map((host) => [host.name, apiserverError(access, host)]))
@@ -72,7 +72,7 @@ export async function checkHosts(
     ),
     // Kubernetes moves the pods of a lost worker. Nothing proves that it will come back.
     asWarning(result('workers-ready', 'Workers are ready', problems(workers), `${workers.length} workers`)),
-    result('etcd', 'Every member of etcd votes', etcdErrors(observed), voters(masters)),
+    etcdCheck(observed, voters(masters), asApplied),
     conversion(observed, masters, balancer),
     ...(shared
       ? [
@@ -151,7 +151,7 @@ const expiring = (nodes: readonly HostNode[]): string[] =>
   )
 
 /** A member that an operator stopped may be silent. */
-function etcdErrors({ etcd, nodes, facts }: ObservedCluster): string[] {
+function etcdErrors({ etcd, nodes }: ObservedCluster): string[] {
   const problems = etcd.members.flatMap((member) => {
     const node = nodes.find(({ memberId }) => memberId === member.id)
     if (node?.stopped?.includes('etcd-main')) return []
@@ -159,14 +159,23 @@ function etcdErrors({ etcd, nodes, facts }: ObservedCluster): string[] {
       return `${node.name} lost its data`
     return memberError(member, etcd) ?? []
   })
-  // Healing removes a member before it adds one.
+  return [...problems, ...clusterErrors(etcd)]
+}
+
+/** Healing removes a member before it adds one. A recovery may leave few members too, and that is no fault. Pure. */
+function etcdCheck(observed: ObservedCluster, summary: string, asApplied: boolean): CheckResult {
+  const { etcd, nodes, facts } = observed
   const settings = nodes
     .map(({ name, member }) => member && facts.get(name)?.settings)
     .find((one) => one?.pool?.length)
-  const wanted = settings ? mastersAmong(clusterIn(settings).spec.hosts ?? []).length : 0
-  const lacking =
-    etcd.members.length < wanted ? [`it has only ${etcd.members.length} of ${wanted} members`] : []
-  return [...problems, ...lacking, ...clusterErrors(etcd)]
+  const [count, wanted] = [
+    etcd.members.length,
+    settings ? mastersAmong(clusterIn(settings).spec.hosts ?? []).length : 0,
+  ]
+  const lacking = count < wanted ? [`it has only ${count} of ${wanted} members`] : []
+  const errors = etcdErrors(observed)
+  const found = result('etcd', 'Every member of etcd votes', [...errors, ...lacking], summary)
+  return errors.length === 0 && (asApplied || count === 1) ? asWarning(found) : found
 }
 
 /** Only a warning, because the cluster works without them. */
