@@ -113,7 +113,7 @@ export async function askUnlessLocal(
   cli.io.err(`${cluster} is not a local cluster. Its clients and pods may notice these faults:\n${faults}`)
   if (hasSpares(declaration.cluster.spec.hosts ?? []))
     cli.io.err(
-      'kill-master and hang-machine keep a master down until a spare has its place. The two keep their new roles.\n',
+      'kill-master and hang-machine keep a master down until a spare has its place. Its pods may be evicted meanwhile, and the two hosts keep their new roles.\n',
     )
   if (await cli.io.confirm?.(`Run ${names.length === 1 ? 'this drill' : 'these drills'} on ${cluster}?`))
     return

@@ -19,18 +19,11 @@ export interface Drill {
   /** Replaces the usual limits. */
   bounds?: (hitsLeader: boolean) => Bounds
   /** Why a cluster cannot have it. */
-  unsupported?: (support: FaultSupport, healing: HostHealing | undefined) => string | undefined
+  unsupported?: (support: FaultSupport, heals: boolean) => string | undefined
   /** A master that is out for this long may get a new member of etcd. By default it never may. */
   replaceAfterMs?: number
   /** The fault ends once a spare votes in the master's place. `forMs` is the limit for that. */
   untilSwap?: 'then-continue' | 'then-reboot'
-}
-
-/** How a cluster on existing hosts heals. */
-export interface HostHealing {
-  afterMs: number
-  /** A spare is ready. */
-  hasSpare: boolean
 }
 
 /** Whether it pulls a machine's plug. */
@@ -76,8 +69,8 @@ const loseVolumes: Drill = {
   fault: 'kill-with-volumes',
   bounds: killBounds(40_000),
   replaceAfterMs: 0,
-  unsupported: ({ hasVolumes }, healing) =>
-    hasVolumes || healing ? undefined : 'healing is off, so no member would join again',
+  unsupported: ({ hasVolumes }, heals) =>
+    hasVolumes || heals ? undefined : 'healing is off, so no member would join again',
 }
 
 const hangMachine: Drill = {
@@ -198,26 +191,6 @@ export const drills: readonly Drill[] = [
       storeFolder ? undefined : 'machines have no way to the state store that can be cut by itself',
   },
 ]
-
-/** Time for the agents to agree, and for the spare's member to catch up. */
-const swapMarginMs = 3 * 60_000
-/** The clients' requests are limited, and so is a fault's duration. */
-const longestSwapMs = 15 * 60_000
-
-/**
- * The form of a drill that hits a master on existing hosts that heal. A host that only reboots or hangs for seconds is
- * back before a spare would take its place. Pure.
- * @param isBrief the fault keeps its duration
- */
-export function withHealing(drill: Drill, { afterMs, hasSpare }: HostHealing, isBrief: boolean): Drill {
-  if (drill === loseVolumes) return { ...drill, fault: () => ({ kind: 'lose-data' }) }
-  if (!hasSpare) return drill
-  const swappable = { ...drill, replaceAfterMs: afterMs }
-  const forMs = afterMs + swapMarginMs
-  if (isBrief || forMs > longestSwapMs || (drill !== killMaster && drill !== hangMachine)) return swappable
-  const untilSwap = drill === killMaster ? 'then-reboot' : 'then-continue'
-  return { ...swappable, fault: hangMachine.fault, forMs, untilSwap }
-}
 
 /** Injects one randomly chosen drill after another. */
 export const randomDrill = {

@@ -69,6 +69,7 @@ export async function runEpisode(
   else stoppedEarly = await asStep(report, 'drill-fault', title, () => hold(context, clients, episode, fault))
   const endedMs = episode.forMs === undefined ? fault.atMs : nowMs()
   const reboots = drill.untilSwap === 'then-reboot' && !stoppedEarly
+  if (reboots) stopWhenAsked(context)
   if (reboots)
     await asStep(report, 'drill-kill', `Reboot ${machine.id} without a shutdown`, () =>
       kill(context, episode, report),

@@ -1,9 +1,10 @@
 import { HoldfastError, hasCode } from '../../base/errors.ts'
 import { until } from '../../base/until.ts'
-import { type Drill, drills, usualBounds, withHealing } from './catalog.ts'
+import { type Drill, drills, usualBounds } from './catalog.ts'
 import { type Choice, chooseVictims, pick, refusal } from './choose-victim.ts'
 import { type DrillContext, type DrillRequest, timingOf } from './drill.ts'
 import type { Episode } from './episode.ts'
+import { withHealing } from './hosts-healing.ts'
 import type { Observation } from './observation.ts'
 import { desiredMasters } from './observe.ts'
 import { lacksOnlyLeases, missingStrength } from './strength.ts'
@@ -87,7 +88,7 @@ function episodeOf(
   spared: string | undefined,
 ): Episode {
   const { cluster, cloud, force, losses, healing } = setting
-  const unsupported = drill.unsupported?.(cloud.faults, healing)
+  const unsupported = drill.unsupported?.(cloud.faults, healing !== undefined)
   if (unsupported) {
     throw new HoldfastError('drill-refused', `${drill.name} is not possible on ${cluster}: ${unsupported}`, {
       remedy: `\`holdfast drill list ${cluster}\` shows the drills that are.`,
@@ -100,7 +101,10 @@ function episodeOf(
   const own = (cloud.limits.isSlow && !hitsLeader ? undefined : drill.bounds?.(hitsLeader)) ?? usualBounds
   const givenMs = drill.forMs && forMs
   const isBrief = requested === 'random' || givenMs !== undefined
-  const adapted = healing && victims.hit[0].role === 'master' ? withHealing(drill, healing, isBrief) : drill
+  const adapted =
+    healing && victims.hit[0].role === 'master'
+      ? withHealing(drill, { cluster, healing, victims, before, isBrief })
+      : drill
   return {
     drill: adapted,
     victims,

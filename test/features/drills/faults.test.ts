@@ -9,6 +9,7 @@ import { apiTarget } from '../../../src/features/drills/api-client.ts'
 import { seededRandom } from '../../../src/features/drills/choose-victim.ts'
 import { neighbourOf } from '../../../src/features/drills/faults/disk.ts'
 import { sshPortsIn } from '../../../src/features/drills/faults/packets.ts'
+import { obstacleIn } from '../../../src/features/drills/hosts-healing.ts'
 import { outcomeOf } from '../../../src/features/drills/judge.ts'
 import { measureCapacity, paceFor } from '../../../src/features/drills/pace.ts'
 import { gradeOf } from '../../../src/features/drills/report/facts.ts'
@@ -75,7 +76,7 @@ test('a leader with a slow disk has to go, and a leader that was not hit has to 
 /** Like existing hosts: no volumes, and no load balancer that reports its targets. */
 function onHosts(healing) {
   Object.assign(cluster.context.cloud, { faults: { hasVolumes: false }, endpointTargets: undefined })
-  return { healing }
+  return { healing: healing && { bootMs: 0, ...healing } }
 }
 
 test('without a load balancer that reports, the apiservers are asked whether they are ready', async () => {
@@ -116,6 +117,26 @@ test('existing hosts lose their data only if they heal', async () => {
 
   expect(cluster.actions).toEqual([`lose-data ${idOf('c')}`, `undo ${idOf('c')}`])
   expect(report.judgement).toEqual({ passed: true, reasons: [] })
+})
+
+test('no drill that needs healing starts if something prevents it, not even with --force', async () => {
+  const refusal = (name, healing) =>
+    run(
+      name,
+      { forMs: undefined },
+      { ...onHosts({ afterMs: 200, hasSpare: true, ...healing }), force: true },
+    ).catch(String)
+  const results = [
+    { name: 'backups', ok: true, note: 'warning', reason: 'no backup yet' },
+    { name: 'agents', ok: true, note: 'warning', reason: 'b has stopped its agent' },
+  ]
+
+  for (const name of ['kill-master', 'lose-volumes', 'hang-machine'])
+    expect(await refusal(name, { obstacle: obstacleIn(results) })).toContain('b has stopped its agent')
+  expect(await refusal('kill-master', { bootMs: 600_000 })).toContain('swaps nothing for 10 more min')
+  cluster.learners.add('a')
+  expect(await refusal('lose-volumes', {})).toContain('lose its quorum for good')
+  expect(cluster.actions).toEqual([])
 })
 
 test.each([

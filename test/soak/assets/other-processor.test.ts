@@ -14,7 +14,7 @@ const elfMachine = { amd64: 62, arm64: 183 }
 const nobody = 65534
 
 const script = `
-import { remoteSoftware } from '${project}/src/operations/software.ts'
+import { remoteSoftware } from '${project}/src/clouds/software.ts'
 const [cache, site, arch, version] = process.argv.slice(1)
 const software = remoteSoftware({ cache, report: () => {}, sites: { kubernetes: site, github: site } })
 const { path } = await software.programs(arch, version)

@@ -2,11 +2,12 @@ import { existsSync, openSync } from 'node:fs'
 import { readdir, readFile, realpath, rm, stat, statfs, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { command } from '../../../agent/command.ts'
+import { lackingMbFor } from '../../../control-plane/kubeadm/agent/etcd.ts'
 import { keepData } from '../../../control-plane/kubeadm/agent/master.ts'
-import { ownPause, readMemory } from '../../../control-plane/kubeadm/agent/own-state.ts'
-import { isActive, ownManifests } from '../../../control-plane/kubeadm/agent/static-pods.ts'
+import { readMemory } from '../../../control-plane/kubeadm/agent/own-state.ts'
+import { ownManifests } from '../../../control-plane/kubeadm/agent/static-pods.ts'
+import { canFoundCluster } from '../../../control-plane/kubeadm/manifests/etcd-guard.ts'
 import { dataFolderIn, flagIn } from '../../../control-plane/kubeadm/manifests/static-pod.ts'
-import { agentUnit } from '../../../control-plane/kubeadm/paths.ts'
 import { cannotInject, pidOf } from './processes.ts'
 import { saveUndo, signal } from './undo.ts'
 
@@ -55,14 +56,16 @@ export async function fillDisk(isOnVolume: boolean): Promise<void> {
 /** @returns a function that takes the data away from etcd on an existing host. It is kept like that of any former member. */
 export async function dataLoser(): Promise<() => Promise<void>> {
   const [pid, manifests] = [await pidOf('etcd'), ownManifests()]
-  if (!(await readMemory()) || !(await isActive(agentUnit)))
-    throw cannotInject('its agent does not heal it. Run `holdfast update cluster`')
+  const folder = dataFolderIn(manifests)
+  if (!(await readMemory())) throw cannotInject('its agent does not heal it. Run `holdfast update cluster`')
+  if (canFoundCluster(manifests.etcd ?? ''))
+    throw cannotInject('its etcd would found an empty cluster. Run `holdfast update cluster`')
   if (flagIn(manifests, 'etcd', 'wal-dir'))
     throw cannotInject('a member with --wal-dir does not join again by itself')
-  const pause = await ownPause()
-  if (pause) throw cannotInject(`healing is paused, because ${pause}`)
+  const lackingMb = await lackingMbFor(folder, 2 * (await stat(`${folder}/member/snap/db`)).size)
+  if (lackingMb > 0) throw cannotInject(`the disk of ${folder} lacks ${lackingMb} MB for a new member`)
   return async () => {
-    await keepData(dataFolderIn(manifests))
+    await keepData(folder)
     signal(pid, 'SIGKILL')
   }
 }

@@ -2,7 +2,7 @@
 export type MachineFault =
   | { kind: 'kill' | 'hang'; component: Component }
   /** Stops the processes of Kubernetes, its pods and Holdfast. The kernel and SSH keep running. */
-  | { kind: 'hang-machine' }
+  | ({ kind: 'hang-machine' } & Silencing)
   /** Kills etcd on an existing host, and sets its data aside. Only healing ends this fault. */
   | { kind: 'lose-data' }
   | DropPackets
@@ -15,7 +15,7 @@ export type MachineFault =
 
 export type Component = 'etcd' | 'kube-apiserver'
 
-export interface DropPackets {
+export interface DropPackets extends Silencing {
   kind: 'drop-packets'
   /** The addresses at the other end. */
   peers: { only: readonly string[] } | { except: readonly string[] }
@@ -23,9 +23,12 @@ export interface DropPackets {
   /** Default: all. */
   percent?: number
   largerThanBytes?: number
+}
+
+interface Silencing {
   /**
-   * A unit to stop during the fault, if it runs. keepalived's announcements would bypass the rules and take the address
-   * from its holder.
+   * A unit to stop during the fault, if it runs. keepalived would otherwise keep its address, or take it from its holder
+   * with announcements that bypass the rules for packets.
    */
   silences?: string
 }

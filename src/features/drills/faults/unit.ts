@@ -2,7 +2,7 @@ import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
-import { HoldfastError, hasCode, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, hasCode, messageOf, succeeds } from '../../../base/errors.ts'
 import { makeFolder, readIfThere, writeDurably } from '../../../base/system/files.ts'
 import { until } from '../../../base/until.ts'
 import { expiredCertificate } from './certificate.ts'
@@ -86,8 +86,15 @@ async function prepare(fault: MachineFault): Promise<() => Promise<unknown>> {
       const pid = await pidOf(fault.component)
       return async () => (fault.kind === 'kill' ? signal(pid, 'SIGKILL') : hang([pid]))
     }
-    case 'hang-machine':
-      return machineHanger()
+    case 'hang-machine': {
+      const [silence, hangAll] = [await silencer(fault.silences), machineHanger()]
+      let silenced: Promise<unknown> | undefined
+      return async () => {
+        silenced ??= silence()
+        await silenced
+        await hangAll()
+      }
+    }
     case 'lose-data':
       return dataLoser()
     case 'drop-packets': {
@@ -98,14 +105,11 @@ async function prepare(fault: MachineFault): Promise<() => Promise<unknown>> {
       await command('nft', ['--check', rules]).catch((error: unknown) => {
         throw cannotInject(`nft rejects the rules: ${messageOf(error)}`)
       })
-      const state =
-        fault.silences && (await command('systemctl', ['is-active', fault.silences]).catch(() => ''))
-      const unit = state ? fault.silences : undefined
-      if (unit) await saveUndo({ do: 'start-unit', unit })
+      const silence = await silencer(fault.silences)
       await saveUndo({ do: 'delete-table', table: dropTable })
       return async () => {
         await command('nft', [rules])
-        if (unit) await command('systemctl', ['stop', unit])
+        await silence()
       }
     }
     case 'fill-disk':
@@ -117,6 +121,13 @@ async function prepare(fault: MachineFault): Promise<() => Promise<unknown>> {
     case 'hide-store':
       return () => hideStore(fault.folder)
   }
+}
+
+/** @returns a function that stops this unit, if it runs now */
+async function silencer(unit: string | undefined): Promise<() => Promise<unknown>> {
+  if (!unit || !(await succeeds(command('systemctl', ['is-active', unit])))) return async () => {}
+  await saveUndo({ do: 'start-unit', unit })
+  return () => command('systemctl', ['stop', unit])
 }
 
 /** The agent restarts too. Otherwise it would keep the connections that it has. */

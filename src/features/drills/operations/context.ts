@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { untilClear } from '../../../base/until.ts'
 import type { Cloud } from '../../../clouds/cloud.ts'
 import type { ControlPlane } from '../../../control-plane/control-plane.ts'
 import type { Machine } from '../../../core/inventory.ts'
@@ -6,16 +7,20 @@ import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import { readLosses } from '../../../operations/cluster/losses.ts'
 import type { Cluster, Operation } from '../../../operations/operation.ts'
 import { healingOf } from '../../../spec/healing.ts'
+import { hasSpares } from '../../../spec/host-roles.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
 import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { apiClient, apiTarget, type KubeconfigSource } from '../api-client.ts'
-import type { HostHealing } from '../catalog.ts'
 import type { DrillContext, DrillRequest } from '../drill.ts'
+import { type HostHealing, mayNeedHealing, obstacleIn } from '../hosts-healing.ts'
 import { openInjector } from '../injector.ts'
 import { createObserver } from '../observation.ts'
 import type { OwnApiserver } from '../readback.ts'
 
 /** For clouds whose machines take minutes. They may also limit how often they are asked. */
 const observeEveryMs = 2_000
+/** Agents may still report the previous drill of a series for this long. */
+const settleMs = 45_000
 /** Each connection through a tunnel starts a process. */
 const proxied = { ratePerSecond: 5, steadyWrites: 15 }
 
@@ -55,23 +60,27 @@ export async function openDrillContext(
     observer,
     timing,
     injector: openInjector(cluster.provider, operation.home.cache),
-    healing: await hostHealing(cluster),
+    healing: await hostHealing(declaration.cluster, controlPlane, request),
     nodeAddresses: () => nodeAddresses(kubeconfig),
     ...(cloud.faults.hasVolumes ? { lossesOn: (machines) => readLosses(cluster, machines) } : {}),
   }
 }
 
-/** At full strength, the agents' only notes are about spares that are not ready. */
-async function hostHealing({
-  declaration: { cluster },
-  provider,
-}: Cluster): Promise<HostHealing | undefined> {
-  const { hosts } = cluster.spec
-  const healing = hosts && healingOf(cluster.spec)
+async function hostHealing(
+  { spec }: ClusterSpec,
+  controlPlane: ControlPlane,
+  request: DrillRequest | undefined,
+): Promise<HostHealing | undefined> {
+  const healing = spec.hosts && healingOf(spec)
   if (!healing?.isEnabled) return undefined
-  const notes = await provider.repairs?.(cluster)
-  const spares = (hosts ?? []).filter(({ role }) => role === 'spare')
-  return { afterMs: healing.afterMs, hasSpare: spares.length > (notes?.size ?? 0) }
+  const findObstacle = async () =>
+    obstacleIn(await controlPlane.check({ isThorough: false, waiting: undefined }))
+  const waits = request && request.drill !== 'random' && mayNeedHealing(request.drill)
+  const obstacle = await untilClear(findObstacle, {
+    timeoutMs: waits ? settleMs : 0,
+    everyMs: observeEveryMs,
+  })
+  return { ...healing, hasSpare: hasSpares(spec.hosts ?? []), obstacle }
 }
 
 async function ownApiserver(

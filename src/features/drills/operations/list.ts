@@ -55,7 +55,9 @@ export function drillOffers(
   const refusalOf = (name: string): string | undefined => {
     const drill = drills.find((one) => one.name === name) ?? 'random'
     const unsupported =
-      drill === 'random' ? undefined : drill.unsupported?.(context.cloud.faults, context.healing)
+      drill === 'random'
+        ? undefined
+        : drill.unsupported?.(context.cloud.faults, context.healing !== undefined)
     try {
       return unsupported ?? weaknessOf(observation) ?? void nextEpisode(context, { drill }, observation)
     } catch (error) {
