@@ -1,21 +1,25 @@
+import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { kubernetes } from '../../../src/base/constants.ts'
 import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
+import { repairPart } from '../../../src/state/store/heartbeats.ts'
 import { sh } from '../../e2e/support/administrator.ts'
-import { nodes, type Target, targetIn } from '../../e2e/support/client.ts'
+import { call, nodes, type Target, targetIn } from '../../e2e/support/client.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
 import { makeOlder, olderVersion } from '../../e2e/support/older-version.ts'
 import { agentKb, leads, untilMasters, votersOf } from '../../e2e/support/pool.ts'
 import { restartHost, type TestHost } from '../../e2e/support/ssh-hosts.ts'
 import { defined, eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
+import { expectUsable, useBrowser } from '../../features/web/browser.ts'
 
 /** Three masters and a spare that Holdfast created. No command runs while they heal. */
 const bed = hostBed('abcd')
 const { start, run, host } = bed
+const open = useBrowser()
 const afterMs = 30_000
 let admin: Target
 let file: string
@@ -98,13 +102,35 @@ test('a member that was stopped on purpose stays, and a kubelet that stopped is 
   await run(['component', 'start', '--name=farm'])
 })
 
-test('an outdated spare is named, and an update prepares it again', async () => {
+test('validate and get machines name an outdated spare', async () => {
   await sh(
     spare,
     'sed -i s/--leader-elect=true/--leader-elect=false/ /etc/kubernetes/holdfast-spare/kube-scheduler.yaml',
   )
 
   await validated(/host-d: this spare cannot take a master's place: its manifests or files differ/)
+  expect(await run(['get', 'machines', '--name=farm'])).toContain('Repair of host-d: this spare cannot')
+})
+
+test('so do the page, and the metric that the alert reads', async () => {
+  const folder = await bed.newFolder()
+  await run(['export', 'monitoring', 'farm', '--folder', folder, '--force'])
+  const [cert, key] = ['crt', 'key'].map((kind) => readFileSync(join(folder, `client.${kind}`), 'utf8'))
+  const agent = { ...admin, cert, key, server: `https://${(await byLead())[0].address}:10270` }
+  const { promise: serving, resolve } = Promise.withResolvers<[string, () => void]>()
+  const ui = start(['ui', 'farm'], (line, kill) => line.startsWith('http') && resolve([line.trim(), kill]))
+  const [url, kill] = await serving
+  onTestFinished(() => Promise.all([kill(), ui]))
+
+  const page = await open(url)
+  const { body } = await call({ ...agent, servername: 'kubernetes' }, 'GET', '/metrics/holdfast')
+
+  await page.getByRole('article', { name: 'host-d' }).getByText('this spare cannot take').waitFor()
+  await expectUsable(page, 'spare')
+  expect(body).toMatch(new RegExp(`^holdfast_agent_waiting{.*part="${repairPart('host-d')}".*} 1$`, 'm'))
+})
+
+test('an update prepares that spare again', async () => {
   expect((await plan()).steps.map(({ action }) => action)).toEqual(['prepare-spares'])
   await run(['update', 'cluster', 'farm', '--yes'])
 
