@@ -73,7 +73,7 @@ export function healer(options: HealingOptions): Healer {
       const wasBusy = isBusy
       let leads = false
       try {
-        const [probes, memory] = await Promise.all([observer.probe(isUrgent), readMemory()])
+        const [probes, memory] = await Promise.all([observer.probe(), readMemory()])
         const pool = await observer.observe(probes, memory?.generation ?? 0)
         const { name, hasManifests, hasSpareManifests, serves, ...report } = await describe(
           probes,

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { ports } from '../../../base/constants.ts'
 import { type Format, jsonFormat } from '../../../base/format.ts'
@@ -46,6 +47,7 @@ export const healingRecordFormat: Format<HealingRecord & { generation: number }>
 )
 
 const timeoutMs = 3_000
+const silentTimeoutMs = 200
 /** A report is written at least this often, and counts as recent for four times as long. */
 const reportEveryMs = 5_000
 
@@ -67,8 +69,7 @@ export interface ObservedPool extends Pool {
 }
 
 export interface PoolObserver {
-  /** @param isUrgent leaves out the hosts that had no member last time, because a dead one takes seconds */
-  probe(isUrgent: boolean): Promise<Probe[]>
+  probe(): Promise<Probe[]>
   /** @param leastGeneration the latest that this host has seen. @throws EtcdError */
   observe(probes: readonly Probe[], leastGeneration: number): Promise<ObservedPool | undefined>
   report(pool: ObservedPool, report: HostReport): Promise<void>
@@ -76,7 +77,7 @@ export interface PoolObserver {
 
 export function poolObserver(self: string, addresses: readonly PoolAddress[]): PoolObserver {
   let clients = { cert: '', all: [] as Probe[] }
-  let members: readonly EtcdMember[] | undefined
+  const silent = new Set<string>()
   const changes = new Map<string, { modRevision: number; atMs: number }>()
   let written = { text: '', atMs: 0 }
 
@@ -99,12 +100,18 @@ export function poolObserver(self: string, addresses: readonly PoolAddress[]): P
     return performance.now() - (changes.get(key)?.atMs ?? 0) < 4 * reportEveryMs
   }
 
+  /** A dead host would hold up every tick for seconds. If it answers late, the next tick waits for it again. */
+  function probeUnlessSilent(host: Probe): Promise<Probe> {
+    const probing = probe(host).then((found) => {
+      if (found.status || host.name === self) silent.delete(host.name)
+      else silent.add(host.name)
+      return found
+    })
+    return silent.has(host.name) ? Promise.race([probing, sleep(silentTimeoutMs, host)]) : probing
+  }
+
   return {
-    async probe(isUrgent) {
-      const isAsked = (host: Probe): boolean =>
-        !isUrgent || !members || host.name === self || !!memberOf(host, members)
-      return Promise.all((await connect()).map((host) => (isAsked(host) ? probe(host) : host)))
-    },
+    probe: async () => Promise.all((await connect()).map(probeUnlessSilent)),
     async observe(probes, leastGeneration) {
       const generation = Math.max(leastGeneration, ...probes.map(generationIn))
       const [source] = probes
@@ -114,7 +121,6 @@ export function poolObserver(self: string, addresses: readonly PoolAddress[]): P
             generationIn(other) - generationIn(one) ||
             Number(other.name === self) - Number(one.name === self),
         )
-      members = source?.members
       if (!source?.members) {
         changes.clear()
         return undefined
