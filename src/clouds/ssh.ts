@@ -1,9 +1,11 @@
+import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type HoldfastError, hasCode } from '../base/errors.ts'
 import type { Host } from '../base/exec/host.ts'
 import { type SshHost, sshHost } from '../base/exec/ssh.ts'
 import type { Home } from '../base/system/home.ts'
+import { within } from '../base/time-limit.ts'
 import type { HostSpec } from '../spec/types.ts'
 
 export interface SshOptions {
@@ -21,8 +23,46 @@ export function connectTo(
     folder: join(options.home.dir, 'ssh'),
     acceptNewHostKeys: options.acceptNewHostKeys ?? false,
   })
-  if (options.silent) host.run = options.silent(JSON.stringify(target), host.run)
+  const key = JSON.stringify(target)
+  host.run = inTurn(key, options.silent?.(key, host.run) ?? host.run)
   return host
+}
+
+const loginsPerProcessor = 12
+/** A shared connection ends after this time without commands. */
+const connectedMs = 60_000
+const inTurn = queuedLogins(loginsPerProcessor * availableParallelism())
+
+/**
+ * A login can take a sixth of a second of this computer's processor. A hundred at once would slow each other until all of
+ * them time out. So beyond `atOnce`, the first command of a host waits for its turn, and the others wait to share its connection.
+ * @param turnMs a dead host or a long command holds up the next one for this long at most
+ */
+export function queuedLogins(atOnce: number, turnMs = 5_000) {
+  const hosts = new Map<string, { usedMs: number; queued: Promise<unknown> | undefined }>()
+  const waiting: (() => void)[] = []
+  let logins = 0
+
+  function endTurn(): void {
+    logins -= 1
+    waiting.shift()?.()
+  }
+
+  return (key: string, run: Host['run']): Host['run'] =>
+    async (command, options) => {
+      const [known, usedMs] = [hosts.get(key), performance.now()]
+      if (known && usedMs - known.usedMs < connectedMs) {
+        known.usedMs = usedMs
+        await known.queued
+        return run(command, options)
+      }
+      const mustWait = ++logins > atOnce
+      const turn = new Promise<void>((begin) => (mustWait ? waiting.push(begin) : begin()))
+      const result = turn.then(() => run(command, options))
+      const ended = turn.then(() => within(turnMs, result)).then(endTurn, endTurn)
+      hosts.set(key, { usedMs, queued: mustWait ? ended : undefined })
+      return result
+    }
 }
 
 interface Silence {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { HoldfastError } from '../../src/base/errors.ts'
-import { silentHosts } from '../../src/clouds/ssh.ts'
+import { queuedLogins, silentHosts } from '../../src/clouds/ssh.ts'
 
 const failing = (code: 'host-unreachable' | 'host-key-changed') => async () => {
   await sleep(20)
@@ -54,4 +54,43 @@ test('a host that comes back with another key says so', async () => {
   host.connect = failing('host-key-changed')
 
   await expect.poll(() => host.run(['second']).catch(String)).toContain('host-key-changed')
+})
+
+/** Commands run until the test ends them. */
+function queue(atOnce: number, turnMs: number) {
+  const inTurn = queuedLogins(atOnce, turnMs)
+  const started = new Map<string, PromiseWithResolvers<{ stdout: string; stderr: string }>>()
+  const start = (host: string, command: string) =>
+    inTurn(host, ([name]) => {
+      const running = Promise.withResolvers<{ stdout: string; stderr: string }>()
+      started.set(name, running)
+      return running.promise
+    })([command])
+  return { start, started, names: () => sleep(1).then(() => [...started.keys()]) }
+}
+
+test('only some hosts log in at once, and a host that had to wait logs in only once', async () => {
+  const { start, started, names } = queue(2, 5_000)
+
+  const failed = start('a', 'a1')
+  for (const command of ['a2', 'b1', 'c1', 'c2', 'd1']) void start(command.charAt(0), command)
+  expect((await names()).sort()).toEqual(['a1', 'a2', 'b1'])
+
+  started.get('a1')?.reject(new Error('refused'))
+  await expect(failed).rejects.toThrow('refused')
+  expect((await names()).slice(3)).toEqual(['c1'])
+
+  started.get('c1')?.resolve({ stdout: '', stderr: '' })
+  expect((await names()).slice(4).sort()).toEqual(['c2', 'd1'])
+})
+
+test('a host that does not answer gives up its turn, and its command goes on', async () => {
+  const { start, started, names } = queue(1, 5)
+
+  const slow = start('a', 'a1')
+  void start('b', 'b1')
+
+  await expect.poll(names).toEqual(['a1', 'b1'])
+  started.get('a1')?.resolve({ stdout: 'late', stderr: '' })
+  expect((await slow).stdout).toBe('late')
 })
