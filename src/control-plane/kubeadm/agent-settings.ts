@@ -70,7 +70,10 @@ export function settingsFor(
 
 /** Operators log in to hosts in different ways, and `kubeadm upgrade` changes the version without them. Pure. */
 export function isSameSettings(one: AgentSettings, other: AgentSettings | undefined): boolean {
+  const plain = (value: object): unknown => JSON.parse(JSON.stringify(value))
   const essence = (settings: AgentSettings): unknown => {
+    // A plan compares the settings of every host, and parsing takes most of that time.
+    if (one.declaration === other?.declaration) return plain(settings)
     const { metadata, spec } = clusterIn(settings)
     // A swap exchanges the roles of a master and a spare.
     const hosts = [
@@ -90,7 +93,7 @@ export function isSameSettings(one: AgentSettings, other: AgentSettings | undefi
       hosts,
       declared,
     ]
-    return JSON.parse(JSON.stringify({ ...settings, declaration }))
+    return plain({ ...settings, declaration })
   }
   return other !== undefined && isDeepStrictEqual(essence(one), essence(other))
 }
