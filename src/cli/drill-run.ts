@@ -111,7 +111,8 @@ export async function askUnlessLocal(
   const offers = [...allDrills(), fleetDrillOffer].filter(({ name }) => names.includes(name))
   const faults = offers.map(({ name, summary }) => `  ${name}: ${summary}\n`).join('')
   cli.io.err(`${cluster} is not a local cluster. Its clients and pods may notice these faults:\n${faults}`)
-  if (hasSpares(declaration.cluster.spec.hosts ?? []))
+  const maySwap = names.includes('kill-master') || names.includes('hang-machine')
+  if (maySwap && hasSpares(declaration.cluster.spec.hosts ?? []))
     cli.io.err(
       'kill-master and hang-machine keep a master down until a spare has its place. Its pods may be evicted meanwhile, and the two hosts keep their new roles.\n',
     )

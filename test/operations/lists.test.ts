@@ -121,3 +121,9 @@ test('the table of machines has 80 columns at most, their age, and below it what
     'nodes-9q1zz is waiting for etcd main: the disk is empty (5 min ago)\n',
   )
 })
+
+test('a host that does not answer has no age', () => {
+  const silent = { id: 'a', role: 'master', state: 'stopped', bootedAt: new Date(0).toISOString() }
+
+  expect(machineRow(silent, Date.now()).at(-1)).toBe('-')
+})

@@ -56,7 +56,11 @@ export function withHealing(drill: Drill, situation: Situation): Drill {
   if (drill.fault === 'kill-with-volumes') {
     // Only a quorum can add a member, and nothing undoes this fault.
     refuseIf((mayLoseMore(before) ?? 0) < 1 ? 'etcd would lose its quorum for good' : healing.obstacle)
-    return { ...drill, fault: () => ({ kind: 'lose-data' }) }
+    return {
+      ...drill,
+      summary: "Kill a master's etcd, and set its data aside",
+      fault: () => ({ kind: 'lose-data' }),
+    }
   }
   if (!healing.hasSpare) return drill
   const swappable = { ...drill, replaceAfterMs: healing.afterMs }
@@ -65,6 +69,7 @@ export function withHealing(drill: Drill, situation: Situation): Drill {
   refuseIf(healing.obstacle ?? whyBooting(situation))
   return {
     ...swappable,
+    summary: `Hang a master until a spare has its place${isKill(drill) ? ', then reboot it' : ''}`,
     // Otherwise two hosts would answer for the shared address, for minutes.
     fault: () => ({ kind: 'hang-machine', silences: gatewayUnit }),
     forMs,

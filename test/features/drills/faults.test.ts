@@ -11,6 +11,7 @@ import { neighbourOf } from '../../../src/features/drills/faults/disk.ts'
 import { sshPortsIn } from '../../../src/features/drills/faults/packets.ts'
 import { obstacleIn } from '../../../src/features/drills/hosts-healing.ts'
 import { outcomeOf } from '../../../src/features/drills/judge.ts'
+import { drillOffers } from '../../../src/features/drills/operations/list.ts'
 import { measureCapacity, paceFor } from '../../../src/features/drills/pace.ts'
 import { gradeOf } from '../../../src/features/drills/report/facts.ts'
 import { reportPage } from '../../../src/features/drills/report/page.ts'
@@ -156,6 +157,18 @@ test.each([
   )
 
   expect(episode.forMs).toBe(forMs)
+})
+
+test('the list of drills says how long a swap may take', async () => {
+  const context = { ...cluster.context, ...onHosts({ afterMs: 300_000, hasSpare: true }) }
+
+  const offers = drillOffers(context, await context.observer.observe())
+
+  expect(offers[0]).toMatchObject({
+    name: 'kill-master',
+    summary: expect.stringContaining('spare'),
+    forMs: 480_000,
+  })
 })
 
 test('a fault ends early if no write succeeds any more', async () => {

@@ -52,21 +52,19 @@ export function drillOffers(
   context: Pick<DrillContext, 'cluster' | 'cloud' | 'healing'> & Pick<Choice, 'losses'>,
   observation: Observation,
 ): DrillOffer[] {
-  const refusalOf = (name: string): string | undefined => {
-    const drill = drills.find((one) => one.name === name) ?? 'random'
-    const unsupported =
-      drill === 'random'
-        ? undefined
-        : drill.unsupported?.(context.cloud.faults, context.healing !== undefined)
+  return allDrills().map((offer) => {
+    const drill = drills.find(({ name }) => name === offer.name) ?? 'random'
+    const heals = context.healing !== undefined
+    const refusal =
+      (drill === 'random' ? undefined : drill.unsupported?.(context.cloud.faults, heals)) ??
+      weaknessOf(observation)
+    if (refusal) return { ...offer, refusal }
     try {
-      return unsupported ?? weaknessOf(observation) ?? void nextEpisode(context, { drill }, observation)
+      const { drill: adapted, forMs } = nextEpisode(context, { drill }, observation)
+      return drill === 'random' ? offer : { ...offer, summary: adapted.summary, ...(forMs && { forMs }) }
     } catch (error) {
       if (!isRefusal(error)) throw error
-      return messageOf(error).replace(/^[^:]*: /, '')
+      return { ...offer, refusal: messageOf(error).replace(/^[^:]*: /, '') }
     }
-  }
-  return allDrills().map((offer) => {
-    const refusal = refusalOf(offer.name)
-    return refusal ? { ...offer, refusal } : offer
   })
 }
