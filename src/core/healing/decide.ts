@@ -8,6 +8,7 @@ import {
   isVoter,
   type Pool,
   type PoolHost,
+  waitMs,
   whyNoSpare,
   whyPaused,
 } from './pool.ts'
@@ -151,7 +152,7 @@ function verdictOn(situation: PoolSituation, host: PoolHost, hasSuccessor: boole
     if (!report) return { leave: `the agent of ${other.name} does not confirm that it is down` }
     if (report.reaches.includes(host.name)) return { leave: `${other.name} still reaches it` }
   }
-  const inMs = afterMs * 2 ** record.attempts - countedMs
+  const inMs = waitMs(record, afterMs) - countedMs
   return inMs > 0 ? { inMs } : {}
 }
 

@@ -95,18 +95,30 @@ export function whyNoSpare({ hosts, record }: Pool, host: PoolHost): string | un
   return "its manifests or files differ from every master's. Run `holdfast update cluster`"
 }
 
+/** How long a voter may serve nothing. Each new member that did not last doubles it. */
+export const waitMs = ({ attempts }: HealingRecord, afterMs: number): number => afterMs * 2 ** attempts
+
+/** An operator may have just started the member when a pause ends. */
+const graceMs = 60_000
+
 /**
  * The leader's clocks after another observation. They count how long a voter has not served, a learner has not voted,
  * and a spare has not been ready.
- * @param isHeld stops the waits. They do not begin again, or frequent commands would prevent every swap.
+ * `isHeld` stops the waits. They do not begin again, or frequent commands would prevent every swap.
  */
-export function advancePool(clocks: Clocks, pool: Pool, elapsedMs: number, isHeld: boolean): Clocks {
+export function advancePool(
+  clocks: Clocks,
+  pool: Pool,
+  { elapsedMs, afterMs, isHeld }: { elapsedMs: number; afterMs: number; isHeld: boolean },
+): Clocks {
+  const mostHeldMs = Math.max(0, waitMs(pool.record, afterMs) - graceMs)
   const advance = (host: PoolHost): Clock => {
     const { name, member } = host
     const isBroken = member ? !isVoter(host) || !member.serves : whyNoSpare(pool, host) !== undefined
     const known = elapsedMs > longestPauseMs ? undefined : clocks.get(name)
     const clock = advanceClock(known, isBroken, `${member?.id} ${isVoter(host)}`, elapsedMs)
-    return isHeld ? { ...clock, countedMs: Math.min(clock.countedMs, known?.countedMs ?? 0) } : clock
+    const heldMs = Math.min(clock.countedMs, known?.countedMs ?? 0, isVoter(host) ? mostHeldMs : Infinity)
+    return isHeld ? { ...clock, countedMs: heldMs } : clock
   }
   return new Map(pool.hosts.map((host) => [host.name, advance(host)]))
 }

@@ -120,7 +120,11 @@ function lead(world: World, self: Host, agent: Agent, etcd: Etcd, pool: Pool): v
   const before = agent.leading?.term === term ? agent.leading : undefined
   const isBooting = nowMs - self.bootedMs < world.bootMs
   const isHeld = isBooting || !!whyPaused(pool)
-  const clocks = advancePool(before?.clocks ?? new Map(), pool, nowMs - (before?.atMs ?? nowMs), isHeld)
+  const clocks = advancePool(before?.clocks ?? new Map(), pool, {
+    elapsedMs: nowMs - (before?.atMs ?? nowMs),
+    afterMs,
+    isHeld,
+  })
   agent.leading = { clocks, atMs: nowMs, term }
   const { step, record, notes } = decideHealing({
     ...pool,

@@ -43,6 +43,7 @@ const changes: Record<string, Change> = {
   'cannot-join': sets({ cannotJoin: true }),
   'is-edited': (host) => Object.assign(host, { fingerprint: host.name }),
   lacks: (host, what) => Object.assign(host, { lacks: `it lacks ${what}` }),
+  'has-everything': sets({ lacks: undefined }),
   version: (host, version) => Object.assign(host, { version }),
   recovers: (host, _, world) => recover(world, host),
   leads(host) {

@@ -84,7 +84,7 @@ test('a master that only the leader cannot reach stays', async () => {
   const status = await leader.host.readFile('/run/holdfast/agent.json')
   await sh(leader, 'nft delete table ip cut')
 
-  expect(status).toContain('still reaches it')
+  expect(status).toContain('its own agent says that it serves')
   expect(await votersOf(leader)).toEqual(before)
 })
 

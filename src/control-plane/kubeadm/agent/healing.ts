@@ -149,15 +149,14 @@ async function lead(
   options: HealingOptions,
   before: Leading | undefined,
 ): Promise<Leading> {
-  const { self, bootMs } = options
+  const { self, afterMs, bootMs } = options
   const isDrilled = (await lockHolder()) === 'drill'
   const [atMs, pause, isBooting] = [performance.now(), whyPaused(pool), uptimeMs() < bootMs]
-  const clocks = advancePool(
-    before?.clocks ?? new Map(),
-    pool,
-    atMs - (before?.atMs ?? atMs),
-    isBooting || !!pause,
-  )
+  const clocks = advancePool(before?.clocks ?? new Map(), pool, {
+    elapsedMs: atMs - (before?.atMs ?? atMs),
+    afterMs,
+    isHeld: isBooting || !!pause,
+  })
   const { step, record, notes } = decideHealing({ ...pool, ...options, isBooting, isDrilled, clocks })
   // Leadership is no lock. Of two agents that decide at once, only one can store its record.
   const mayAct = record ? await pool.store(record) : true
