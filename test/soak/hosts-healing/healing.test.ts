@@ -125,7 +125,7 @@ test('so do the page, and the metric that the alert reads', async () => {
   const page = await open(url)
   const { body } = await call({ ...agent, servername: 'kubernetes' }, 'GET', '/metrics/holdfast')
 
-  await page.getByRole('article', { name: 'host-d' }).getByText('this spare cannot take').waitFor()
+  await page.locator('.workers li', { hasText: 'host-d' }).getByText('this spare cannot take').waitFor()
   await expectUsable(page, 'spare')
   expect(body).toMatch(new RegExp(`^holdfast_agent_waiting{.*part="${repairPart('host-d')}".*} 1$`, 'm'))
 })
