@@ -1,7 +1,9 @@
 import { HoldfastError } from '../../base/errors.ts'
 import type { CheckResult } from '../../control-plane/checks/check.ts'
 import { gatewayUnit } from '../../control-plane/kubeadm/paths.ts'
-import type { Healing } from '../../spec/healing.ts'
+import { type Healing, healingOf } from '../../spec/healing.ts'
+import { hasSpares } from '../../spec/host-roles.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
 import { type Drill, isKill } from './catalog.ts'
 import type { Victims } from './choose-victim.ts'
 import type { Observation } from './observation.ts'
@@ -14,6 +16,12 @@ export interface HostHealing extends Healing {
   hasSpare: boolean
   /** What `validate` has found that could keep the agents from healing. */
   obstacle?: string | undefined
+}
+
+/** Undefined on other clouds, and if healing is off. Pure. */
+export function declaredHealing({ spec }: ClusterSpec): HostHealing | undefined {
+  const healing = spec.hosts && healingOf(spec)
+  return healing?.isEnabled ? { ...healing, hasSpare: hasSpares(spec.hosts ?? []) } : undefined
 }
 
 /** An agent that does not run, a stopped component, a spare that is not ready, or a master that could found an empty etcd. Pure. */

@@ -6,13 +6,11 @@ import type { Machine } from '../../../core/inventory.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import { readLosses } from '../../../operations/cluster/losses.ts'
 import type { Cluster, Operation } from '../../../operations/operation.ts'
-import { healingOf } from '../../../spec/healing.ts'
-import { hasSpares } from '../../../spec/host-roles.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { apiClient, apiTarget, type KubeconfigSource } from '../api-client.ts'
 import type { DrillContext, DrillRequest } from '../drill.ts'
-import { type HostHealing, mayNeedHealing, obstacleIn } from '../hosts-healing.ts'
+import { declaredHealing, type HostHealing, mayNeedHealing, obstacleIn } from '../hosts-healing.ts'
 import { openInjector } from '../injector.ts'
 import { createObserver } from '../observation.ts'
 import type { OwnApiserver } from '../readback.ts'
@@ -67,12 +65,12 @@ export async function openDrillContext(
 }
 
 async function hostHealing(
-  { spec }: ClusterSpec,
+  cluster: ClusterSpec,
   controlPlane: ControlPlane,
   request: DrillRequest | undefined,
 ): Promise<HostHealing | undefined> {
-  const healing = spec.hosts && healingOf(spec)
-  if (!healing?.isEnabled) return undefined
+  const healing = declaredHealing(cluster)
+  if (!healing) return undefined
   const findObstacle = async () =>
     obstacleIn(await controlPlane.check({ isThorough: false, waiting: undefined }))
   const waits = request && request.drill !== 'random' && mayNeedHealing(request.drill)
@@ -80,7 +78,7 @@ async function hostHealing(
     timeoutMs: waits ? settleMs : 0,
     everyMs: observeEveryMs,
   })
-  return { ...healing, hasSpare: hasSpares(spec.hosts ?? []), obstacle }
+  return { ...healing, obstacle }
 }
 
 async function ownApiserver(

@@ -1,7 +1,8 @@
 import { silent } from '../../../base/events.ts'
-import type { Cloud } from '../../../clouds/cloud.ts'
 import type { Inventory } from '../../../core/inventory.ts'
 import { type Cluster, type Operation, openCluster } from '../../../operations/operation.ts'
+import type { DrillContext } from '../../drills/drill.ts'
+import { declaredHealing } from '../../drills/hosts-healing.ts'
 import type { Observation } from '../../drills/observation.ts'
 import { drillOffers } from '../../drills/operations/list.ts'
 import { happeningsOf, type Sample, sampleOf } from '../../drills/timeline.ts'
@@ -139,7 +140,7 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
       ],
       offers: value
         ? [
-            ...clusterOffers({ cluster, cloud }, value),
+            ...clusterOffers({ cluster, cloud, healing: declaredHealing(declared.cluster) }, value),
             ...masterOffers(value, machines, provider.masterComponents),
           ]
         : [],
@@ -162,7 +163,10 @@ const countOf = (inventory: Inventory | undefined, role: 'master' | 'node'): Sum
   wanted: (inventory?.groups ?? []).reduce((sum, one) => sum + (one.role === role ? one.size : 0), 0),
 })
 
-function clusterOffers(context: { cluster: string; cloud: Cloud }, observation: Observation): Offer[] {
+function clusterOffers(
+  context: Pick<DrillContext, 'cluster' | 'cloud' | 'healing'>,
+  observation: Observation,
+): Offer[] {
   const consent = context.cloud.faults.needsConsent
     ? ' This is not a local cluster: its clients and pods may notice.'
     : ''
