@@ -203,6 +203,7 @@ test('kubeadm upgrades the cluster after a swap, and the spare follows', async (
   const versions = async () =>
     new Set((await nodes(through(spare))).map(({ status }) => status.nodeInfo.kubeletVersion))
   await makeOlder([...masters, spare])
+  await untilMasters(through(spare), masters)
   // The agents restart the masters' kubelets while their apiservers are away, which makes those new again.
   await eventually('a node is older', 60_000, async () =>
     expect(await versions()).toContain(`v${olderVersion}`),
