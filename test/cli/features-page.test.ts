@@ -104,7 +104,7 @@ const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
   "Choice of the API's load balancer": accepts((declaration) =>
     withBalancer(declaration, { kind: 'per-node' }),
   ),
-  '`drill kill-master --lose-volumes`': hasAgent,
+  '`drill kill-master --lose-volumes`': heals,
   'Separate etcd cluster for events': hasEvents,
   'Later machines get loaded images too': async (kind) => (await open(kind)).cloud.imagesFolder !== undefined,
   '`certs rotate-ca`, `certs rotate-secrets-key`, `certs rotate-service-account-key`': async (kind) =>
