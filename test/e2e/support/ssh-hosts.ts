@@ -91,11 +91,14 @@ export async function startHosts({
   )
 }
 
-/** Lets the hosts reach one port of this host, at its address on their bridge. */
-export async function allowOnBridge(home: Home, port: number): Promise<void> {
+/** Lets the hosts reach one TCP port of this host, and one UDP port, at its address on their bridge. */
+export async function allowOnBridge(home: Home, port: number, udpPort?: number): Promise<void> {
   const record = await readFile(localPaths(home).clusterRecord(cluster.name), 'utf8')
   const { network } = JSON.parse(record) as Required<LocalCluster>
   await addForwarding(network.device, 'none', [{ address: network.gateway, port }])
+  if (udpPort === undefined) return
+  const rule = `iifname "${network.device}" ip daddr ${network.gateway} udp dport ${udpPort} accept`
+  await localHost().run(['nft', '-f', '-'], { input: `insert rule inet ${network.device} input ${rule}\n` })
 }
 
 const testHost = (home: Home, machine: LocalMachine): TestHost => ({

@@ -21,11 +21,15 @@ export const untilNotReady = (target: Target, name: string): Promise<void> =>
   )
 
 /** Suspends every process of one machine. The cloud still lists it as running. */
-export async function freeze(machine: Machine): Promise<void> {
-  const groups = readFileSync(`/proc/${await pidOf(machine)}/cgroup`, 'utf8')
+export const freeze = async (machine: Machine): Promise<void> =>
+  freezeGroup(await pidOf(machine), machineName(home(), machine.id))
+
+/** @param pid of the first process of the machine with this name */
+export function freezeGroup(pid: number, name: string): void {
+  const groups = readFileSync(`/proc/${pid}/cgroup`, 'utf8')
   const isVersion2 = existsSync('/sys/fs/cgroup/cgroup.controllers')
   const line = groups.split('\n').find((one) => isVersion2 || one.includes(':freezer:')) ?? ''
-  const group = defined(groupInside(line, machineName(home(), machine.id)), `control group of ${machine.id}`)
+  const group = defined(groupInside(line, name), `control group of ${name}`)
   if (isVersion2) writeFileSync(`/sys/fs/cgroup/${group}/cgroup.freeze`, '1')
   else writeFileSync(`/sys/fs/cgroup/freezer/${group}/freezer.state`, 'FROZEN')
 }
