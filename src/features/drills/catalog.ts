@@ -73,21 +73,19 @@ const loseVolumes: Drill = {
     hasVolumes || heals ? undefined : 'healing is off, so no member would join again',
 }
 
-const hangMachine: Drill = {
-  name: 'hang-machine',
-  summary: 'Stop every process of Kubernetes and Holdfast on a machine',
-  target: 'leader',
-  fault: () => ({ kind: 'hang-machine' }),
-  forMs,
-  leader: 'moves',
-}
-
 /** Every drill with a single fault, in the order of `drill run --all`. */
 export const drills: readonly Drill[] = [
   killMaster,
   loseVolumes,
   { name: 'kill-worker', summary: "Pull the plug of a worker's machine", target: 'worker', fault: 'kill' },
-  hangMachine,
+  {
+    name: 'hang-machine',
+    summary: 'Stop every process of Kubernetes and Holdfast on a machine',
+    target: 'leader',
+    fault: () => ({ kind: 'hang-machine' }),
+    forMs,
+    leader: 'moves',
+  },
   {
     name: 'kill-etcd',
     summary: 'Kill the process of an etcd member',

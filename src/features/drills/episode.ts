@@ -69,11 +69,12 @@ export async function runEpisode(
   else stoppedEarly = await asStep(report, 'drill-fault', title, () => hold(context, clients, episode, fault))
   const endedMs = episode.forMs === undefined ? fault.atMs : nowMs()
   const reboots = drill.untilSwap === 'then-reboot' && !stoppedEarly
-  if (reboots) stopWhenAsked(context)
-  if (reboots)
+  if (reboots) {
+    stopWhenAsked(context)
     await asStep(report, 'drill-kill', `Reboot ${machine.id} without a shutdown`, () =>
       kill(context, episode, report),
     )
+  }
   const siblings = victims.others.filter(({ group }) => group === machine.group).map(({ id }) => id)
   const expected = kills || reboots ? { replaced: { machine, sinceMs: fault.atMs, siblings } } : {}
   const healed = await asStep(report, 'drill-heal', 'Full strength again', (progress) =>

@@ -53,7 +53,7 @@ interface Situation {
  * take its place. Pure.
  * @throws HoldfastError `drill-refused`, also with `--force`
  */
-export function withHealing(drill: Drill, situation: Situation): Drill {
+export function adaptToHealing(drill: Drill, situation: Situation): Drill {
   const { cluster, healing, before, isBrief } = situation
   const refuseIf = (why: string | undefined): void => {
     if (why === undefined) return

@@ -4,7 +4,7 @@ import { type Drill, drills, usualBounds } from './catalog.ts'
 import { type Choice, chooseVictims, pick, refusal } from './choose-victim.ts'
 import { type DrillContext, type DrillRequest, timingOf } from './drill.ts'
 import type { Episode } from './episode.ts'
-import { withHealing } from './hosts-healing.ts'
+import { adaptToHealing } from './hosts-healing.ts'
 import type { Observation } from './observation.ts'
 import { desiredMasters } from './observe.ts'
 import { lacksOnlyLeases, missingStrength } from './strength.ts'
@@ -103,7 +103,7 @@ function episodeOf(
   const isBrief = requested === 'random' || givenMs !== undefined
   const adapted =
     healing && victims.hit[0].role === 'master'
-      ? withHealing(drill, { cluster, healing, victims, before, isBrief })
+      ? adaptToHealing(drill, { cluster, healing, victims, before, isBrief })
       : drill
   return {
     drill: adapted,
