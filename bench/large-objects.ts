@@ -1,4 +1,4 @@
-import { sandboxImage } from '../src/clouds/machine-services.ts'
+import { sandboxImage } from '../src/base/constants.ts'
 import type { KubeApi } from '../src/kube/api/api.ts'
 import { formatIpv4, parseIpv4 } from '../src/spec/cidr.ts'
 

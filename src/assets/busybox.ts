@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import { busyboxImage } from '../base/constants.ts'
 import { hasCode } from '../base/errors.ts'
 import { warn } from '../base/events.ts'
 import { type Architecture, architecture } from './architecture.ts'
@@ -9,8 +10,7 @@ import { writeImage } from './oci-image.ts'
 import { type AssetContext, obtain, type Recipe } from './recipe.ts'
 import type { TarEntry } from './tar.ts'
 
-/** assets/guestbook.yaml names this image and runs these programs. */
-export const busyboxImage = 'holdfast.dev/busybox:1'
+/** assets/guestbook.yaml runs these programs. */
 const applets = ['cat', 'hostname', 'httpd', 'sh', 'wc']
 
 /** The image's archive in the asset's folder. */

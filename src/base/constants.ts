@@ -52,3 +52,9 @@ export const pinnedImage = 'io.cri-containerd.pinned=pinned'
 
 /** keepalived for a fleet's shared address. */
 export const doorAddressUnit = 'holdfast-front-door-address.service'
+
+/** kubeadm's name for the sandbox image. The image must be in the machines' image store. */
+export const sandboxImage = 'registry.k8s.io/pause:3.10.2'
+
+/** The image of the demo's application, and of the trial on existing hosts. assets/guestbook.yaml names it too. */
+export const busyboxImage = 'holdfast.dev/busybox:1'

@@ -1,4 +1,4 @@
-import { registriesFolder, stoppedFolder } from '../base/constants.ts'
+import { registriesFolder, sandboxImage, stoppedFolder } from '../base/constants.ts'
 
 /**
  * How systemd runs the agent, on every cloud. A small heap, one arena, few threads and no top-tier compiler keep it
@@ -16,9 +16,6 @@ KillMode=process
 NotifyAccess=main
 WatchdogSignal=SIGKILL
 `
-
-/** kubeadm's name for the sandbox image. The image must be in the machines' image store. */
-export const sandboxImage = 'registry.k8s.io/pause:3.10.2'
 
 /**
  * containerd 2's configuration, version 3. runc must use the same cgroup driver as kubelet: cgroupfs on version 1,

@@ -13,7 +13,7 @@ import type { BackupStore } from '../state/backups/store.ts'
 import type { CertificatePair } from '../state/pki/certificates.ts'
 import type { SecretsKey } from '../state/pki/secrets-keys.ts'
 import type { MachineEvents } from '../state/store/events.ts'
-import type { CheckResult, Waiting } from './checks/check.ts'
+import type { CheckResult, ChecksBeside, Waiting } from './checks/check.ts'
 import type { CheckContext } from './checks/context.ts'
 
 /** One kind of control plane on one cloud: seats, or kubeadm. */
@@ -82,6 +82,8 @@ export interface Upkeep {
     isThorough: boolean
     asApplied?: boolean
     waiting: Waiting | undefined
+    /** Only with `isThorough`, and without `waiting`. */
+    beside?: ChecksBeside | undefined
   }): Promise<CheckResult[]>
   /** What a rolling update observes between its steps. Missing where no machine is ever replaced. The caller closes it. */
   openCheckContext?(): Promise<CheckContext>

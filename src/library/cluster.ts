@@ -37,8 +37,11 @@ export interface Cluster {
   readonly name: string
   /** Creates it on this machine and waits until it works. Needs Linux and root. Can be called again at any time. */
   up(options?: UpOptions): Promise<void>
-  /** Runs all checks, or repeats them for `waitMs` until all pass. A failed check is a result, not an error. */
-  validate(options?: CallOptions & { waitMs?: number }): Promise<Validation>
+  /**
+   * Runs all checks, or repeats them for `waitMs` until all pass. A failed check is a result, not an error.
+   * `quick` leaves out the trial, which starts pods; `trial` runs it also in a cluster that was only adopted.
+   */
+  validate(options?: CallOptions & { waitMs?: number; quick?: boolean; trial?: boolean }): Promise<Validation>
   /** An administrator's kubeconfig as YAML. Default: it works for 18 hours. */
   kubeconfig(options?: CallOptions & { validForMs?: number }): Promise<string>
   machines(options?: CallOptions): Promise<Machine[]>
@@ -87,7 +90,8 @@ export function openCluster(name: string, settings: Settings = {}): Cluster {
       const all = { ...flags, zones: zones?.join(','), wait: duration(waitMs) }
       await runCommand(words('up', all), settings, { signal, onEvent })
     },
-    validate: (call = {}) => query('validate cluster', { wait: duration(call.waitMs) }, call, [checksFailed]),
+    validate: ({ waitMs, quick, trial, ...call } = {}) =>
+      query('validate cluster', { wait: duration(waitMs), quick, trial }, call, [checksFailed]),
     kubeconfig: (call = {}) =>
       runCommand(
         words('export kubeconfig', { print: true, validFor: duration(call.validForMs) }),

@@ -1,7 +1,7 @@
 import { chmodSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { sandboxImage } from '../../src/clouds/machine-services.ts'
+import { sandboxImage } from '../../src/base/constants.ts'
 import {
   ensure,
   get,

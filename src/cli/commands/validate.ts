@@ -1,3 +1,4 @@
+import { InvalidInputError } from '../../base/errors.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { durationMs } from '../options.ts'
@@ -5,24 +6,34 @@ import { printChecks } from '../print.ts'
 
 interface ValidateOptions extends CommonOptions {
   wait?: number
+  quick?: boolean
+  trial?: boolean
 }
 
 const examples = `
 Examples:
   holdfast validate cluster try
   holdfast validate cluster try --wait 5m
-  holdfast validate cluster try -o json`
+  holdfast validate cluster try --quick -o json`
 
 export function registerValidate(program: CliCommand, cli: Cli): void {
   const validate = program.group('validate', 'Check whether a cluster works.', examples)
   validate
-    .subcommand('cluster [NAME]', 'Run all checks. The exit code is 3 if one fails.')
+    .subcommand(
+      'cluster [NAME]',
+      'Run all checks, and try the cluster as an application does. The exit code is 3 if one fails.',
+    )
     .withOutput()
     .option('--wait <duration>', 'how long to wait until everything works', durationMs)
+    .option('--quick', 'leave out the trial, which starts pods')
+    .option('--trial', 'run the trial also in a cluster that was only adopted')
     .runOnCluster(async (name, options: ValidateOptions) => {
+      if (options.quick && options.trial)
+        throw new InvalidInputError('--quick and --trial contradict each other', [], 'Use one of them.')
+      const trial = options.quick ? undefined : options.trial ? 'always' : 'if-managed'
       const { validateCluster } = await import('../../operations/cluster/validate.ts')
       const checks = await cli.operateOnRunning(options, name, (operation, cluster) =>
-        validateCluster(operation, cluster, { waitMs: options.wait ?? 0, withAddons: true }),
+        validateCluster(operation, cluster, { waitMs: options.wait ?? 0, withAddons: true, trial }),
       )
       const ok = checks.every((result) => result.ok)
       const verdict = `Cluster ${name} ${ok ? 'works' : 'does not fully work'}.`

@@ -14,6 +14,9 @@ export interface Check<Context = CheckContext> {
 /** A check that needs no seats, so every control plane runs it. */
 export type ApiCheck = Check<ApiContext>
 
+/** Further checks that run while a control plane runs its own. @param isAdopted Holdfast has not changed the cluster */
+export type ChecksBeside = (context: ApiContext, isAdopted: boolean) => Promise<CheckResult[]>
+
 export const passed = (reason: string): CheckOutcome => ({ ok: true, reason })
 /** Passes, with a warning. */
 export const warned = (reason: string): CheckOutcome => ({ ok: true, reason, note: 'warning' })

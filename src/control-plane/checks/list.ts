@@ -1,6 +1,7 @@
 import { nothingBlocks } from './admission.ts'
 import type { ApiCheck, Check } from './check.ts'
 import { apiserversReady, componentsStarted, corednsAvailable, kubeProxyPods } from './components.ts'
+import { apiServices, nodeConditions, noStuckNamespaces } from './conditions.ts'
 import { etcdVoters, founding } from './etcd.ts'
 import { balancerTargets, endpointReady, machinesRunning } from './machines.ts'
 import { kubeletsReached, mastersReady, workersReady } from './nodes.ts'
@@ -24,4 +25,10 @@ export const clusterChecks: readonly Check[] = [
 ]
 
 /** What `validate` asks of the API, with any control plane. */
-export const apiChecks: readonly ApiCheck[] = [nothingBlocks, builtInRoles]
+export const apiChecks: readonly ApiCheck[] = [
+  nothingBlocks,
+  builtInRoles,
+  nodeConditions,
+  apiServices,
+  noStuckNamespaces,
+]

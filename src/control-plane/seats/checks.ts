@@ -40,7 +40,7 @@ const slowPauseMs = 2_000
 /** See `Upkeep.check`. */
 export async function checkSeats(
   at: SeatCluster,
-  { isThorough, asApplied, waiting }: Parameters<Upkeep['check']>[0],
+  { isThorough, asApplied, waiting, beside }: Parameters<Upkeep['check']>[0],
 ): Promise<CheckResult[]> {
   const { cloud, declaration } = at
   const basic = asApplied ? await checksAsApplied(at, cloud, declaration) : clusterChecks
@@ -62,9 +62,8 @@ export async function checkSeats(
     : basic
   const pace = cloud.limits.isSlow ? { pauseMs: slowPauseMs } : {}
   try {
-    return await (waiting
-      ? waitForChecks(checks, context, { ...waiting, ...pace })
-      : runChecks(checks, context))
+    if (waiting) return await waitForChecks(checks, context, { ...waiting, ...pace })
+    return (await Promise.all([runChecks(checks, context), beside?.(context, false) ?? []])).flat()
   } finally {
     context.close()
   }

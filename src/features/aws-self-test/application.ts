@@ -1,6 +1,7 @@
-import { busyboxArchive, busyboxImage, busyboxRecipe } from '../../assets/busybox.ts'
+import { busyboxArchive, busyboxRecipe } from '../../assets/busybox.ts'
 import { obtain } from '../../assets/recipe.ts'
 import { assetContext } from '../../assets/resolve.ts'
+import { busyboxImage } from '../../base/constants.ts'
 import { architectureOf } from '../../clouds/aws/defaults.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { isReady, type KubeEvent, type Pod, type Service } from '../../kube/api/objects.ts'

@@ -9,6 +9,7 @@ import type { IPodDisruptionBudget } from 'kubernetes-models/policy/v1/PodDisrup
 import type { IClusterRoleBinding } from 'kubernetes-models/rbac.authorization.k8s.io/v1/ClusterRoleBinding'
 import type { IConfigMap } from 'kubernetes-models/v1/ConfigMap'
 import type { IEvent } from 'kubernetes-models/v1/Event'
+import type { INamespace } from 'kubernetes-models/v1/Namespace'
 import type { INode } from 'kubernetes-models/v1/Node'
 import type { IPersistentVolume } from 'kubernetes-models/v1/PersistentVolume'
 import type { IPersistentVolumeClaim } from 'kubernetes-models/v1/PersistentVolumeClaim'
@@ -28,6 +29,7 @@ export type NetworkPolicy = Item<INetworkPolicy>
 export type PersistentVolumeClaim = Item<IPersistentVolumeClaim>
 export type Deployment = Item<IDeployment>
 export type Lease = Item<ILease>
+export type Namespace = Item<INamespace>
 export type Node = Item<INode>
 export type Pod = Item<IPod>
 export type EndpointSlice = Item<IEndpointSlice>

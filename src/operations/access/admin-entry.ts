@@ -28,13 +28,13 @@ export const identityOf = ({ caPem, certPem, keyPem, certificateName }: Administ
 export const withAdminApi = async <T>(
   cluster: Cluster,
   action: (api: KubeApi) => Promise<T>,
-  limit: { timeoutMs?: number } = {},
+  limit: { timeoutMs?: number; writeTimeoutMs?: number } = {},
 ): Promise<T> => withApi(await adminEntry(cluster), action, limit)
 
 async function withApi<T>(
   entry: AdminEntry,
   action: (api: KubeApi) => Promise<T>,
-  limit: { timeoutMs?: number } = {},
+  limit: { timeoutMs?: number; writeTimeoutMs?: number } = {},
 ): Promise<T> {
   const { kubeApi } = await import('../../kube/api/api.ts')
   const api = kubeApi({ server: entry.server, ...identityOf(entry), proxy: entry.proxy, ...limit })

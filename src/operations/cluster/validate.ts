@@ -1,10 +1,24 @@
-import type { CheckResult } from '../../control-plane/checks/check.ts'
+import type { CheckResult, ChecksBeside, Waiting } from '../../control-plane/checks/check.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { refuseNewerRecords } from '../records.ts'
 
 const chartsPauseMs = 1_000
+/** With this much time left, the trial gives a slow cluster longer. */
+const patientFromMs = 45_000
+/** Each round creates namespaces and starts pods. */
+const trialPauseMs = 3_000
+
+interface ValidateOptions {
+  waitMs: number
+  mustPass?: boolean
+  withAddons?: boolean
+  withCharts?: boolean
+  asApplied?: boolean
+  /** Needs `withAddons`. `if-managed` leaves out a cluster that was only adopted. Default: no trial. */
+  trial?: 'always' | 'if-managed' | undefined
+}
 
 /**
  * Runs all checks at once, or waits until all pass.
@@ -14,15 +28,8 @@ const chartsPauseMs = 1_000
 export async function validateCluster(
   operation: Operation,
   cluster: Cluster,
-  options: {
-    waitMs: number
-    mustPass?: boolean
-    withAddons?: boolean
-    withCharts?: boolean
-    asApplied?: boolean
-  },
+  options: ValidateOptions,
 ): Promise<CheckResult[]> {
-  const { declaration } = cluster
   const controlPlane = await cluster.controlPlane()
   await refuseNewerRecords(operation.store, cluster.name)
   const waiting = {
@@ -37,25 +44,48 @@ export async function validateCluster(
   const isOnce = options.waitMs === 0 && !options.mustPass
   const deadline = performance.now() + options.waitMs
   const rest = () => ({ ...waiting, timeoutMs: Math.max(0, deadline - performance.now()) })
-  const check = (limit: typeof waiting) =>
-    controlPlane.check({
-      isThorough: options.withAddons ?? false,
-      asApplied: options.asApplied ?? false,
-      waiting: isOnce ? undefined : limit,
-    })
-  const results = await check(waiting)
+  const scope = { isThorough: options.withAddons ?? false, asApplied: options.asApplied ?? false }
+  const check = (limit: Waiting) => controlPlane.check({ ...scope, waiting: limit })
+  const beside: ChecksBeside = async (context, isAdopted) => {
+    if (!options.trial || (isAdopted && options.trial !== 'always')) return []
+    const { trialChecks } = await import('./trial.ts')
+    const isPatient = rest().timeoutMs > patientFromMs
+    return trialChecks(operation, cluster, context, { isPatient })
+  }
+  const checkOnce = async (): Promise<CheckResult[]> => {
+    const found = await controlPlane.check({ ...scope, waiting: undefined, beside })
+    // A trial that was cut short proves nothing.
+    if (options.trial) throwIfStopped(operation, cluster.name)
+    return found
+  }
+  /** Runs once, and shows a wait only if that is not enough. */
+  const untilPassed = async (run: () => Promise<CheckResult[]>, pauseMs: number) => {
+    const first = await run()
+    if (isOnce || first.every(({ ok }) => ok)) return first
+    const { waitForResults } = await import('../../control-plane/checks/run.ts')
+    return waitForResults(run, { ...rest(), pauseMs })
+  }
+
+  let results = await (isOnce ? checkOnce() : check(waiting))
   // A broken application must not hold up a restore or a rotation, so only some callers ask for charts.
-  const charts = (options.withCharts ?? options.withAddons) ? chartsOf(declaration) : []
-  if (charts.length === 0) return results
-  const { checkCharts } = await import('../charts/check.ts')
-  const runChartsCheck = async () => [await checkCharts(cluster, charts)]
-  const first = await runChartsCheck()
-  if (isOnce || first.every(({ ok }) => ok)) return [...results, ...first]
-  const { waitForResults } = await import('../../control-plane/checks/run.ts')
-  const last = await waitForResults(runChartsCheck, { ...rest(), pauseMs: chartsPauseMs })
-  // Some checks pass while there is no pod network.
-  const hasNewNetwork = last.every(({ ok }) => ok) && charts.some(({ preset }) => preset?.isPodNetwork)
-  return [...(hasNewNetwork ? await check(rest()) : results), ...last]
+  const charts = (options.withCharts ?? options.withAddons) ? chartsOf(cluster.declaration) : []
+  let ofCharts: CheckResult[] = []
+  if (charts.length > 0) {
+    const { checkCharts } = await import('../charts/check.ts')
+    let rounds = 0
+    const run = async () => {
+      rounds += 1
+      return [await checkCharts(cluster, charts)]
+    }
+    ofCharts = await untilPassed(run, chartsPauseMs)
+    // Some checks pass while there is no pod network.
+    const isNew = rounds > 1 && ofCharts.every(({ ok }) => ok)
+    if (isNew && charts.some(({ preset }) => preset?.isPodNetwork)) results = await check(rest())
+  }
+  // The trial comes last, because it needs everything else. If the time is over, it still runs once to name causes.
+  if (options.trial && !isOnce)
+    results = await (rest().timeoutMs > 0 ? untilPassed(checkOnce, trialPauseMs) : checkOnce())
+  return [...results, ...ofCharts]
 }
 
 /** Between the stages of a rotation. @throws HoldfastError `checks-not-passed` */

@@ -23,6 +23,8 @@ interface ImageSource {
   tag?: string
   /** The image is Holdfast's own and is in no registry, so kubelet must never remove it. */
   isOwn?: boolean
+  /** The machines that get it. Default: all. */
+  only?: readonly string[]
   onImported?: (machineId: string) => void
 }
 
@@ -36,12 +38,13 @@ interface ImageSource {
 export async function loadImage(
   operation: Operation,
   cluster: Cluster,
-  { source, path, tag, isOwn, onImported }: ImageSource,
+  { source, path, tag, isOwn, only, onImported }: ImageSource,
 ): Promise<{ images: string[]; machines: number }> {
   const { cloud } = cluster
   const { machines } = await cloud.observe(cluster.name)
   if (machines.length === 0) throw clusterNotMade(cluster.name)
-  const running = machines.filter(({ state }) => state === 'running')
+  const isWanted = ({ id, state }: Machine): boolean => state === 'running' && (only?.includes(id) ?? true)
+  const running = machines.filter(isWanted)
   if (running.length === 0) {
     throw new HoldfastError('no-machine-runs', `No machine of ${cluster.name} is running`, {
       remedy: `Check \`holdfast get machines ${cluster.name}\`, and run \`holdfast update cluster ${cluster.name} --yes\`.`,
@@ -80,7 +83,7 @@ export async function loadImage(
     await importIntoAll(running)
     // Machines that started in the meantime may have looked for archives too early.
     const later = (await cloud.observe(cluster.name)).machines.filter(
-      ({ id, state }) => state === 'running' && !importedBy.has(id),
+      (machine) => isWanted(machine) && !importedBy.has(machine.id),
     )
     await importIntoAll(later)
     operation.report({ type: 'step-finished', id: step.id })

@@ -16,7 +16,7 @@ import { isPlugin } from '../../../spec/networking.ts'
 import { type BalancerSpec, type ClusterSpec, type Declaration, hostsZone } from '../../../spec/types.ts'
 import { repairPart, repairsIn, stoppedPart } from '../../../state/store/heartbeats.ts'
 import { addonChecks } from '../../checks/addons.ts'
-import { type ApiCheck, type CheckResult, outcome } from '../../checks/check.ts'
+import { type ApiCheck, type CheckResult, type ChecksBeside, outcome } from '../../checks/check.ts'
 import { type ApiContext, dryRunWith } from '../../checks/context.ts'
 import { apiChecks } from '../../checks/list.ts'
 import { runCheck } from '../../checks/run.ts'
@@ -33,7 +33,11 @@ import { sharedAddressErrors } from './check-balancer.ts'
 export async function checkHosts(
   access: Access,
   declaration: Declaration,
-  { isThorough, asApplied = false }: { isThorough: boolean; asApplied?: boolean },
+  {
+    isThorough,
+    asApplied = false,
+    beside,
+  }: { isThorough: boolean; asApplied?: boolean; beside?: ChecksBeside | undefined },
 ): Promise<CheckResult[]> {
   const { balancer } = declaration.cluster.spec
   const apiservers = new Map(access.masters.map((host) => [host.name, apiserverError(access, host)]))
@@ -91,7 +95,7 @@ export async function checkHosts(
     result('certificates', 'Certificates are valid for 30 more days', expiring(nodes), 'none expires soon'),
     ...agents(observed),
     ...healing(observed, declaration.cluster),
-    ...(isThorough ? await commonChecks(access, declaration, observed) : []),
+    ...(isThorough ? await commonChecks(access, declaration, observed, beside) : []),
   ]
 }
 
@@ -235,6 +239,7 @@ async function commonChecks(
   { api, readApi }: Access,
   { cluster, groups }: Declaration,
   { facts, nodes }: ObservedCluster,
+  beside: ChecksBeside | undefined,
 ): Promise<CheckResult[]> {
   const objects = once((path: string) =>
     readApi(async (one) => (await one.list(`${path}?resourceVersion=0`)).items),
@@ -270,12 +275,17 @@ async function commonChecks(
   }
   const run = (checks: readonly ApiCheck[]) => Promise.all(checks.map((check) => runCheck(check, context)))
   const hasAddons = [...facts.values()].some(({ settings }) => settings?.hasAddons)
-  const [ofApi, ofAddons] = await Promise.all([
+  const [ofApi, ofAddons, further] = await Promise.all([
     run(apiChecks),
     run(hasAddons ? addonChecks(context.declaration) : []),
+    beside?.(context, !isManaged(nodes)) ?? [],
   ])
   // Kubernetes takes five minutes to move the pods of a lost host.
-  return [...ofApi, ...(nodes.some(({ unreachable }) => unreachable) ? ofAddons.map(asWarning) : ofAddons)]
+  return [
+    ...ofApi,
+    ...(nodes.some(({ unreachable }) => unreachable) ? ofAddons.map(asWarning) : ofAddons),
+    ...further,
+  ]
 }
 
 const voters = (masters: readonly HostNode[]): string =>

@@ -1,0 +1,58 @@
+import { type ApiService, condition, isTrue, type Namespace } from '../../kube/api/objects.ts'
+import { whyStuck } from '../../kube/trial/causes.ts'
+import { inBrief } from '../../kube/trial/findings.ts'
+import { unwellConditions } from '../../kube/trial/nodes.ts'
+import { type ApiCheck, type CheckOutcome, passed, warned } from './check.ts'
+
+/** What Kubernetes itself reports about objects, whoever created them. The trial shows whether it does any harm. */
+
+const mostNamed = 10
+/** Pods may take minutes to end. */
+const stuckAfterMs = 5 * 60_000
+
+function warnOf(problems: readonly string[], summary: string): CheckOutcome {
+  if (problems.length === 0) return passed(summary)
+  const more = problems.length > mostNamed ? [`${problems.length - mostNamed} more`] : []
+  return warned([...problems.slice(0, mostNamed), ...more].join('; '))
+}
+
+export const nodeConditions: ApiCheck = {
+  name: 'node-conditions',
+  title: 'No node reports a problem',
+  async run(context) {
+    const nodes = await context.nodes()
+    const found = nodes.flatMap((node) =>
+      unwellConditions(node).map((text) => ({ text: inBrief(text), node: node.metadata?.name })),
+    )
+    const problems = [...Map.groupBy(found, ({ text }) => text)].map(
+      ([text, same]) => `${same.map(({ node }) => node).join(', ')}: ${text}`,
+    )
+    return warnOf(problems, `${nodes.length} nodes`)
+  },
+}
+
+export const apiServices: ApiCheck = {
+  name: 'api-services',
+  title: 'Every APIService is available',
+  async run(context) {
+    const all = await context.objects<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices')
+    const problems = all
+      .filter((one) => !isTrue(one, 'Available'))
+      .map((one) => {
+        const { reason = 'it has no status yet', message } = condition(one, 'Available') ?? {}
+        return inBrief(`${one.metadata?.name}: ${reason}${message ? `: ${message}` : ''}`)
+      })
+    return warnOf(problems, `${all.length} available`)
+  },
+}
+
+export const noStuckNamespaces: ApiCheck = {
+  name: 'namespaces',
+  title: 'No namespace is stuck',
+  async run(context) {
+    const stuck = (await context.objects<Namespace>('/api/v1/namespaces')).filter(
+      ({ metadata }) => Date.now() - Date.parse(metadata?.deletionTimestamp ?? '') > stuckAfterMs,
+    )
+    return warnOf(stuck.map(whyStuck), 'none')
+  },
+}

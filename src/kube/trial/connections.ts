@@ -1,0 +1,158 @@
+import { inBatches } from '../../base/batches.ts'
+import { messageOf } from '../../base/errors.ts'
+import { until } from '../../base/until.ts'
+import { endpointSlicesPath } from '../api/admission.ts'
+import type { EndpointSlice, NetworkPolicy } from '../api/objects.ts'
+import { judgeLog, whyNoDns, whyNoService } from './causes.ts'
+import { type Finding, inBrief, ofNodes, pass, refusal, warning } from './findings.ts'
+import { pathOf } from './namespaces.ts'
+import { targetsAnnotation, trialPolicy, trialPort } from './objects.ts'
+import { pollMs, requestsAtOnce, type Site, type Start } from './pods.ts'
+
+const steps = ['dns', 'service', 'network'] as const
+type Step = (typeof steps)[number]
+export type Connections = Record<Step, Finding>
+
+interface Client {
+  node: string
+  path: string
+  /** The pod that it calls, on the next node. */
+  peer: { node: string; address: string }
+  log: string
+  /** Why it cannot be instructed, or its log cannot be read. */
+  trouble?: Finding | undefined
+}
+
+interface Targets {
+  clusterDomain: string
+  /** The Service's address, or why there is none. */
+  service: string | Finding
+  timeoutMs: number
+}
+
+/**
+ * Any NetworkPolicy makes every node watch all pods, so the trial creates its own only if a step still fails after this
+ * share of the time.
+ */
+const policyAfterShare = 0.35
+
+const policiesOf = (namespace: string): string =>
+  `/apis/networking.k8s.io/v1/namespaces/${namespace}/networkpolicies`
+
+const urlOf = (address: string): string =>
+  `http://${address.includes(':') ? `[${address}]` : address}:${trialPort}/name`
+
+/** Lets each pod resolve a name, and call the Service and the pod of the next node. */
+export async function tryConnections(
+  site: Site,
+  servers: readonly Start[],
+  targets: Targets,
+): Promise<Connections> {
+  const { service, clusterDomain } = targets
+  const namespace = site.namespace.metadata?.name ?? ''
+  const clients = servers.map(({ node, pod }, index): Client => {
+    const next = servers[(index + 1) % servers.length]
+    const peer = { node: next?.node.name ?? '', address: next?.pod?.status?.podIP ?? '' }
+    return { node: node.name, path: `${pathOf(site.namespace)}/pods/${pod?.metadata?.name}`, peer, log: '' }
+  })
+  // A new name also shows that DNS follows the API.
+  const [name, address] =
+    typeof service === 'string' ? [`trial.${namespace}`, service] : ['kubernetes.default', '127.0.0.1']
+  const fullName = `${name}.svc.${clusterDomain}`
+  const policy = await follow(site, clients, `${fullName} ${urlOf(address)}`, targets.timeoutMs)
+
+  const judge = (step: Step, what: (client: Client) => string, summary: string): Finding => {
+    const found = clients.map((client): [string, Finding] => {
+      const own = judgeLog(client.log, step)
+      if (own.result !== 'failed')
+        return [client.node, own.result === 'passed' ? own : (client.trouble ?? own)]
+      const reason = `${what(client)}: ${own.reason}`
+      return [client.node, policy ? warning(`${reason}, and ${policy.reason}`) : { ...own, reason }]
+    })
+    return ofNodes(found, summary)
+  }
+  const from = `from ${clients.length} ${clients.length === 1 ? 'node' : 'nodes'}`
+  const list = async <T>(path: string): Promise<T[]> => (await site.api.list<T>(path)).items
+  const slices = (of: { namespace: string; name: string }) => list<EndpointSlice>(endpointSlicesPath(of))
+  return {
+    dns: await withCause(
+      judge('dns', () => `${fullName} is not resolved`, from),
+      async () =>
+        whyNoDns(
+          await slices({ namespace: 'kube-system', name: 'kube-dns' }),
+          await list<NetworkPolicy>(policiesOf('kube-system')),
+        ),
+    ),
+    service:
+      typeof service === 'string'
+        ? await withCause(
+            judge('service', () => `the Service at ${service} is not reached`, from),
+            async () => whyNoService(await slices({ namespace, name: 'trial' })),
+          )
+        : service,
+    network:
+      clients.length === 1
+        ? pass('only one node takes part')
+        : judge('network', ({ peer }) => `the pod at ${peer.address} on ${peer.node} is not reached`, from),
+  }
+}
+
+async function withCause(finding: Finding, cause: () => Promise<string | undefined>): Promise<Finding> {
+  const text = finding.result === 'failed' ? await cause().catch(() => undefined) : undefined
+  return text ? { ...finding, reason: `${finding.reason}. ${text}` } : finding
+}
+
+/**
+ * Gives the pods their targets, and reads their logs until all steps have passed.
+ * @returns the refusal, if the namespace has a NetworkPolicy that the trial may not lift
+ */
+async function follow(
+  { api, namespace, signal }: Site,
+  clients: readonly Client[],
+  common: string,
+  timeoutMs: number,
+): Promise<Finding | undefined> {
+  const policies = policiesOf(namespace.metadata?.name ?? '')
+  const beganMs = performance.now()
+  const open = (): Client[] =>
+    clients.filter(({ log }) => steps.some((step) => judgeLog(log, step).result !== 'passed'))
+  let round = 0
+  let policy: Promise<Finding | undefined> | undefined
+
+  async function ask(client: Client): Promise<void> {
+    const peer = urlOf(clients.length > 1 ? client.peer.address : '127.0.0.1')
+    // kubelet refreshes a pod's volume whenever the pod changes, so each repetition has another number.
+    const change = { metadata: { annotations: { [targetsAnnotation]: `${common} ${peer} ${round}` } } }
+    try {
+      if (client.log === '' && round % 10 === 0) await api.patch(client.path, change)
+    } catch (error) {
+      client.trouble = refusal('changing a pod', error)
+      return
+    }
+    try {
+      client.log = await api.rawGet(`${client.path}/log?container=trial`)
+    } catch (error) {
+      client.trouble = warning(`the pod's log cannot be read: ${inBrief(messageOf(error))}`)
+    }
+  }
+
+  async function allow(): Promise<Finding | undefined> {
+    try {
+      await api.create(policies, trialPolicy)
+      return undefined
+    } catch (error) {
+      const present = await api.list(policies).catch(() => undefined)
+      return present?.items.length ? refusal('a NetworkPolicy that allows it', error) : undefined
+    }
+  }
+
+  const isDecided = async (): Promise<boolean> => {
+    await inBatches(open(), requestsAtOnce, ask)
+    round += 1
+    if (open().length === 0 || signal?.aborted) return true
+    if (performance.now() - beganMs > timeoutMs * policyAfterShare) policy ??= allow()
+    return false
+  }
+  await until(isDecided, { timeoutMs, everyMs: pollMs })
+  return policy
+}

@@ -1,0 +1,46 @@
+import { messageOf } from '../../base/errors.ts'
+import { blockerIn, isWebhookUnreachable } from '../api/admission.ts'
+import { KubeApiError } from '../api/api.ts'
+
+export const trialSteps = ['pods', 'dns', 'service', 'network', 'secrets', 'namespace'] as const
+export type TrialStep = (typeof trialSteps)[number]
+
+/** `warning`: the step could not be tried, or not everywhere. That is no fault of the cluster, and no proof either. */
+export interface Finding {
+  result: 'passed' | 'warning' | 'failed'
+  reason: string
+}
+
+export const pass = (reason: string): Finding => ({ result: 'passed', reason })
+export const warning = (reason: string): Finding => ({ result: 'warning', reason })
+export const failure = (reason: string): Finding => ({ result: 'failed', reason })
+
+const longestReason = 500
+const mostReasons = 4
+
+/** Kubernetes' messages can have several lines, and can be very long. */
+export function inBrief(message: string): string {
+  const line = message.replaceAll(/\s+/g, ' ').trim()
+  return line.length > longestReason ? `${line.slice(0, longestReason)}…` : line
+}
+
+/** A policy that says no is a warning. A webhook that does not answer stops applications too. Pure. */
+export function refusal(what: string, error: unknown): Finding {
+  const message = messageOf(error)
+  const isDenied = blockerIn(message) !== undefined || (error instanceof KubeApiError && error.status === 403)
+  return isDenied && !isWebhookUnreachable(message)
+    ? warning(`a policy forbids ${what}: ${inBrief(message)}`)
+    : failure(`${what} failed: ${inBrief(message)}`)
+}
+
+/** One finding from those of several nodes. Failures come first, and nodes with the same reason share it. Pure. */
+export function ofNodes(found: readonly (readonly [node: string, Finding])[], summary: string): Finding {
+  const bad = ['failed', 'warning'].flatMap((wanted) => found.filter(([, { result }]) => result === wanted))
+  const [worst] = bad
+  if (!worst) return pass(summary)
+  const reasons = [...Map.groupBy(bad, ([, { reason }]) => reason)].map(
+    ([reason, same]) => `on ${same.map(([node]) => node).join(', ')}: ${reason}`,
+  )
+  const more = reasons.length > mostReasons ? [`${reasons.length - mostReasons} more`] : []
+  return { result: worst[1].result, reason: [...reasons.slice(0, mostReasons), ...more].join('; ') }
+}

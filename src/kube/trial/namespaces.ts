@@ -1,0 +1,78 @@
+import { until } from '../../base/until.ts'
+import type { KubeApi } from '../api/api.ts'
+import type { Namespace } from '../api/objects.ts'
+import { obstaclesOf, whyStuck } from './causes.ts'
+import { type Finding, failure, pass, refusal } from './findings.ts'
+import { lifetimeSeconds, trialLabel } from './objects.ts'
+
+const namespaces = '/api/v1/namespaces'
+const template = { metadata: { generateName: 'holdfast-trial-', labels: { [trialLabel]: 'true' } } }
+/** While namespaces cannot be deleted, trials must not pile up more of them. */
+const mostLeftovers = 4
+
+export const pathOf = ({ metadata }: Namespace): string => `${namespaces}/${metadata?.name}`
+
+export const createNamespace = (api: KubeApi): Promise<Namespace> => api.create(namespaces, template)
+
+const lacksOnlyDiscovery = (namespace: Namespace): boolean =>
+  obstaclesOf(namespace)
+    .map(({ type }) => type)
+    .join() === 'NamespaceDeletionDiscoveryFailure'
+
+/**
+ * While an aggregated API is down, Kubernetes empties a namespace but does not remove it. A trial has put nothing into
+ * that API, so its namespace can go. The controller deletes pods first, and everything else only once they are gone.
+ */
+async function release(api: KubeApi, namespace: Namespace): Promise<void> {
+  if (!lacksOnlyDiscovery(namespace)) return
+  if ((await api.list(`${pathOf(namespace)}/serviceaccounts`)).items.length > 0) return
+  const finalizers = namespace.spec?.finalizers?.filter((name) => name !== 'kubernetes')
+  const released = { ...namespace, apiVersion: 'v1', kind: 'Namespace', spec: { finalizers } }
+  await api.replace(`${pathOf(namespace)}/finalize`, released)
+}
+
+/** Deletes a namespace of the trial, and waits until it is gone. */
+export async function deleteNamespace(
+  api: KubeApi,
+  namespace: Namespace,
+  wait: { timeoutMs: number; signal?: AbortSignal },
+): Promise<Finding> {
+  let left: Namespace | undefined
+  try {
+    await api.delete(pathOf(namespace))
+    const isDecided = async (): Promise<boolean> => {
+      left = await api.tryGet<Namespace>(pathOf(namespace))
+      return !left || lacksOnlyDiscovery(left) || wait.signal?.aborted === true
+    }
+    await until(isDecided, { timeoutMs: wait.timeoutMs, everyMs: 200 })
+  } catch (error) {
+    return refusal('deleting a namespace', error)
+  }
+  if (!left) return pass('created and deleted')
+  // The next sweep tries again.
+  await release(api, left).catch(() => {})
+  return failure(whyStuck(left))
+}
+
+/**
+ * Removes what killed trials left behind. It goes by the apiserver's clock, so it never disturbs a trial that runs.
+ * @returns why no further trial should begin, if too many namespaces stay
+ */
+export async function sweep(api: KubeApi): Promise<Finding | undefined> {
+  const { items } = await api.list<Namespace>(`${namespaces}?labelSelector=${encodeURIComponent(trialLabel)}`)
+  const own = items.filter(({ metadata }) => metadata?.name?.startsWith(template.metadata.generateName))
+  if (own.length === 0) return undefined
+  const createdMs = ({ metadata }: Namespace): number => Date.parse(metadata?.creationTimestamp ?? '')
+  const nowMs = createdMs(await api.create<Namespace>(`${namespaces}?dryRun=All`, template))
+  const staying: Finding[] = []
+  for (const namespace of own.filter((one) => nowMs - createdMs(one) > lifetimeSeconds * 1000)) {
+    try {
+      if (!namespace.metadata?.deletionTimestamp) await api.delete(pathOf(namespace))
+      else if (lacksOnlyDiscovery(namespace)) await release(api, namespace)
+      else staying.push(failure(whyStuck(namespace)))
+    } catch (error) {
+      staying.push(refusal('deleting a namespace', error))
+    }
+  }
+  return staying.length >= mostLeftovers ? staying[0] : undefined
+}

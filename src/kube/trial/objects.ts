@@ -1,0 +1,107 @@
+import type { KubeObject } from '../api/api.ts'
+import type { TrialImage, TrialNode } from './nodes.ts'
+
+/** The objects of a trial. Pure. */
+
+/** On its namespaces and pods. */
+export const trialLabel = 'holdfast.dev/trial'
+/** No trial takes longer. After this time its pods end, and anyone may delete its namespace. */
+export const lifetimeSeconds = 120
+export const trialPort = 8080
+export const busybox = '/bin/busybox'
+/** A pod's annotation with a name to resolve and two URLs. It is set once all pods have their addresses. */
+export const targetsAnnotation = 'holdfast.dev/targets'
+
+/** Serves its name, and repeats each step until it passes. Whoever reads its log decides how long to wait. */
+const script = `set -f; trap exit TERM; b=${busybox}
+$b httpd -p ${trialPort} -h /trial || exit
+until [ -s /trial/targets ]; do $b sleep 0.1; done
+read -r name service peer rest </trial/targets
+try() {
+  step=$1; shift
+  until said=\`$b timeout 2 $b "$@" 2>&1\`; do echo $step failed $said; $b sleep 0.3; done
+  echo $step passed
+}
+try dns nslookup -type=a $name &
+try service wget -qO- -Y off $service &
+try network wget -qO- -Y off $peer &
+$b sleep ${lifetimeSeconds} & wait`
+
+export interface PodOptions {
+  name: string
+  namespace: KubeObject
+  node: TrialNode
+  image: TrialImage
+  /** Goes straight to the node's kubelet. */
+  skipsScheduler: boolean
+}
+
+/** It meets the Pod Security level `restricted`, and has the requests and limits that quotas ask for. */
+export function trialPod({ name, namespace, node, image, skipsScheduler }: PodOptions): object {
+  const onNode = { matchFields: [{ key: 'metadata.name', operator: 'In', values: [node.name] }] }
+  const required = { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [onNode] } }
+  const container = {
+    name: 'trial',
+    image: image.name,
+    imagePullPolicy: 'Never',
+    ...(image.hasBusybox && { command: [busybox, 'sh', '-c', script] }),
+    resources: { requests: { cpu: '1m', memory: '8Mi' }, limits: { cpu: '1', memory: '64Mi' } },
+    securityContext: {
+      allowPrivilegeEscalation: false,
+      capabilities: { drop: ['ALL'] },
+      readOnlyRootFilesystem: true,
+    },
+    terminationMessagePolicy: 'FallbackToLogsOnError',
+    volumeMounts: [{ name: 'trial', mountPath: '/trial' }],
+  }
+  const items = [
+    { path: 'name', fieldRef: { fieldPath: 'metadata.name' } },
+    { path: 'targets', fieldRef: { fieldPath: `metadata.annotations['${targetsAnnotation}']` } },
+  ]
+  const { name: owner, uid } = namespace.metadata ?? {}
+  return {
+    metadata: {
+      name,
+      labels: { [trialLabel]: image.hasBusybox ? 'server' : 'idle' },
+      // `kubectl drain` refuses to evict a pod that has no controller.
+      ownerReferences: [{ apiVersion: 'v1', kind: 'Namespace', name: owner, uid, controller: true }],
+    },
+    spec: {
+      ...(skipsScheduler ? { nodeName: node.name } : { affinity: { nodeAffinity: required } }),
+      tolerations: node.taints.map(({ key, effect }) => ({ key, effect, operator: 'Exists' })),
+      restartPolicy: 'Never',
+      activeDeadlineSeconds: lifetimeSeconds,
+      // Otherwise a pod on a dead node would keep the namespace.
+      terminationGracePeriodSeconds: 0,
+      automountServiceAccountToken: false,
+      enableServiceLinks: false,
+      securityContext: {
+        runAsNonRoot: true,
+        runAsUser: 65535,
+        runAsGroup: 65535,
+        seccompProfile: { type: 'RuntimeDefault' },
+      },
+      containers: [container],
+      volumes: [{ name: 'trial', downwardAPI: { items } }],
+    },
+  }
+}
+
+export const trialService = {
+  metadata: { name: 'trial' },
+  spec: { selector: { [trialLabel]: 'server' }, ports: [{ port: trialPort }] },
+}
+
+/** Lifts a default-deny policy for the trial's pods: they may reach each other, and any name server. */
+export const trialPolicy = {
+  metadata: { name: 'trial' },
+  spec: {
+    podSelector: {},
+    policyTypes: ['Ingress', 'Egress'],
+    ingress: [{ from: [{ podSelector: {} }] }],
+    egress: [
+      { to: [{ podSelector: {} }] },
+      { ports: ['UDP', 'TCP'].map((protocol) => ({ protocol, port: 53 })) },
+    ],
+  },
+}

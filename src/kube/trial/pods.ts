@@ -1,0 +1,102 @@
+import { inBatches } from '../../base/batches.ts'
+import { messageOf } from '../../base/errors.ts'
+import { until } from '../../base/until.ts'
+import type { KubeApi } from '../api/api.ts'
+import type { KubeEvent, Namespace, Pod } from '../api/objects.ts'
+import { judgePod, type PodFinding } from './causes.ts'
+import { failure, inBrief, refusal } from './findings.ts'
+import { pathOf } from './namespaces.ts'
+import type { TrialNode } from './nodes.ts'
+import { trialPod } from './objects.ts'
+
+/** Where a trial runs. */
+export interface Site {
+  api: KubeApi
+  namespace: Namespace
+  /** Ends every wait. */
+  signal?: AbortSignal
+}
+
+/** The pod of one node. */
+export interface Start {
+  node: TrialNode
+  /** Which of the node's images it has. */
+  image: number
+  /** Undefined until it is created. */
+  pod?: Pod | undefined
+  finding: PodFinding
+}
+
+/** On existing hosts, each connection is a session of SSH. */
+export const requestsAtOnce = 4
+export const pollMs = 200
+
+/** kube-controller-manager has yet to prepare the new namespace. */
+const isUnprepared = /error looking up service account|status unknown for quota/
+
+export const hasBusybox = ({ node, image }: Start): boolean => node.images[image]?.hasBusybox === true
+
+/** Starts a pod on each node, with the first of its images that works. */
+export async function startPods(
+  { api, namespace, signal }: Site,
+  nodes: readonly TrialNode[],
+  { timeoutMs, skipsScheduler }: { timeoutMs: number; skipsScheduler: boolean },
+): Promise<Start[]> {
+  const path = `${pathOf(namespace)}/pods`
+  const unborn = (reason: string): PodFinding => ({ ...failure(reason), isPending: true })
+  const starts = nodes.map((node): Start => ({ node, image: 0, finding: unborn('the time ran out') }))
+  const open = (): Start[] => starts.filter(({ finding }) => finding.isPending)
+
+  async function create(start: Start): Promise<void> {
+    const { node } = start
+    const image = node.images[start.image]
+    if (!image) return
+    const name = `trial-${starts.indexOf(start)}-${start.image}`
+    try {
+      start.pod = await api.create<Pod>(path, trialPod({ name, namespace, node, image, skipsScheduler }))
+    } catch (error) {
+      start.finding = isUnprepared.test(messageOf(error))
+        ? unborn(`kube-controller-manager has not prepared the namespace: ${inBrief(messageOf(error))}`)
+        : refusal('creating a pod', error)
+    }
+  }
+
+  async function observe(start: Start, pods: readonly Pod[]): Promise<void> {
+    const name = start.pod?.metadata?.name
+    if (name === undefined) return
+    start.pod = pods.find(({ metadata }) => metadata?.name === name)
+    start.finding = judgePod(start.pod)
+    if (!start.finding.needsOtherImage || start.image + 1 >= start.node.images.length) return
+    Object.assign(start, { image: start.image + 1, pod: undefined })
+    // If the time runs out now, the cluster is not to blame.
+    start.finding = { ...start.finding, isPending: true }
+    await api.delete(`${path}/${name}`).catch(() => {})
+  }
+
+  const isDecided = async (isLast: boolean): Promise<boolean> => {
+    if (!isLast)
+      await inBatches(
+        open().filter(({ pod }) => !pod),
+        requestsAtOnce,
+        create,
+      )
+    const listed = await api
+      .list<Pod>(path)
+      .catch((error: unknown) => (isLast ? Promise.reject(error) : undefined))
+    if (listed) for (const start of open()) await observe(start, listed.items)
+    return open().length === 0 || signal?.aborted === true
+  }
+  await until(isDecided, { timeoutMs, everyMs: pollMs })
+
+  const waiting = open().filter(({ pod }) => pod)
+  if (waiting.length === 0) return starts
+  // Events have an etcd of their own, which may be down.
+  const events = await api.list<KubeEvent>(`${pathOf(namespace)}/events`).catch(() => undefined)
+  for (const start of waiting) {
+    const own = events?.items.filter(
+      ({ involvedObject }) => involvedObject.name === start.pod?.metadata?.name,
+    )
+    start.finding = judgePod(start.pod, own)
+  }
+  return starts
+}

@@ -1,0 +1,199 @@
+import type { KubeApi } from '../api/api.ts'
+import type { Node, Service } from '../api/objects.ts'
+import { type Connections, tryConnections } from './connections.ts'
+import { type Finding, ofNodes, pass, refusal, type TrialStep, warning } from './findings.ts'
+import { createNamespace, deleteNamespace, pathOf, sweep } from './namespaces.ts'
+import { type TrialNode, trialNode, whyNoRoom } from './nodes.ts'
+import { trialService } from './objects.ts'
+import { hasBusybox, type Site, type Start, startPods } from './pods.ts'
+
+export interface TrialLimits {
+  startMs: number
+  connectMs: number
+  deleteMs: number
+}
+
+/** For someone who waits for the answer: a broken cluster is reported within half a minute. */
+export const briefLimits: TrialLimits = { startMs: 17_000, connectMs: 8_000, deleteMs: 20_000 }
+export const patientLimits: TrialLimits = { startMs: 45_000, connectMs: 15_000, deleteMs: 40_000 }
+
+export interface TrialOptions {
+  clusterDomain: string
+  /** Chooses among the nodes that can take a pod. */
+  choose(nodes: readonly TrialNode[]): TrialNode[]
+  /** Nodes that are known not to start pods, with the reason. */
+  leftOut?: ReadonlyMap<string, string>
+  limits: TrialLimits
+  /** Ends the trial early. It still cleans up, but its findings mean nothing. */
+  signal?: AbortSignal
+}
+
+export interface TrialResult {
+  findings: Record<TrialStep, Finding>
+  /** The nodes that were chosen. */
+  nodes: string[]
+  /** Those of them that have no image with BusyBox. */
+  withoutBusybox: string[]
+}
+
+const mostNamed = 5
+
+async function listNodes(api: KubeApi): Promise<TrialNode[]> {
+  const nodes: TrialNode[] = []
+  await api.each<Node>('/api/v1/nodes', (node) => nodes.push(trialNode(node)))
+  return nodes
+}
+
+const notTried = (why: string): Connections => {
+  const finding = warning(`not tried: ${why}`)
+  return { dns: finding, service: finding, network: finding }
+}
+
+/** Does what an application does, in a namespace of its own. Whatever goes wrong in the cluster is a finding. */
+export async function runTrial(api: KubeApi, options: TrialOptions): Promise<TrialResult> {
+  const { limits, signal } = options
+  const site = await openSite(api, signal)
+  if ('result' in site) {
+    const rest = notTried('the trial has no namespace')
+    // A key that cannot be decrypted is worth knowing all the same.
+    const listed = await listSecrets(api, limits)
+    const secrets = listed.result === 'passed' ? rest.dns : listed
+    return { findings: { pods: rest.dns, ...rest, secrets, namespace: site }, nodes: [], withoutBusybox: [] }
+  }
+  // Kubernetes waits five seconds before it empties a namespace. So a second one is deleted while the pods start.
+  const wait = { timeoutMs: limits.deleteMs, signal }
+  const deletion = createNamespace(api).then(
+    (second) => deleteNamespace(api, second, wait),
+    (error: unknown) => refusal('creating a second namespace', error),
+  )
+  const [{ findings, ...rest }, secrets] = await Promise.all([
+    tryPods(site, options).catch((error: unknown) => ({
+      findings: { pods: refusal('watching the pods', error), ...notTried('no pod has started') },
+      nodes: [],
+      withoutBusybox: [],
+    })),
+    trySecrets(site, limits),
+  ])
+  const refused = await closeSite(site)
+  const namespace = await deletion
+  // This one will be stuck too, and has to be released.
+  if (/DiscoveryFailed/.test(namespace.reason)) await deleteNamespace(api, site.namespace, wait)
+  return { findings: { ...findings, secrets, namespace: refused ?? namespace }, ...rest }
+}
+
+async function openSite(api: KubeApi, signal: AbortSignal | undefined): Promise<Site | Finding> {
+  try {
+    return (await sweep(api)) ?? { api, namespace: await createNamespace(api), signal }
+  } catch (error) {
+    return refusal('creating a namespace', error)
+  }
+}
+
+/** The pods end at once, and Kubernetes removes the rest. @returns why it will not */
+async function closeSite({ api, namespace }: Site): Promise<Finding | undefined> {
+  const refused = await api.delete(pathOf(namespace)).then(
+    () => undefined,
+    (error: unknown) => refusal('deleting a namespace', error),
+  )
+  await api.delete(`${pathOf(namespace)}/pods`).catch(() => {})
+  return refused
+}
+
+const withConditions = ({ node: { unwell }, finding: { result, reason } }: Start): Finding => ({
+  result,
+  reason: result === 'failed' && unwell.length > 0 ? `${reason} (the node has ${unwell.join(', ')})` : reason,
+})
+
+async function tryPods(site: Site, { clusterDomain, choose, leftOut, limits }: TrialOptions) {
+  const { api, namespace } = site
+  const all = (await listNodes(api)).map((node) => ({
+    ...node,
+    leftOut: leftOut?.get(node.name) ?? node.leftOut,
+  }))
+  const nodes = choose(all.filter((node) => !node.leftOut))
+  const [service, starts] = await Promise.all([
+    api.create<Service>(`${pathOf(namespace)}/services`, trialService).then(
+      ({ spec }) => spec?.clusterIP ?? '',
+      (error: unknown) => refusal('creating a Service', error),
+    ),
+    startPods(site, nodes, { timeoutMs: limits.startMs, skipsScheduler: false }),
+  ])
+  const started = starts.filter(({ finding }) => finding.result === 'passed')
+  const servers = started.filter(hasBusybox)
+  const withoutBusybox = starts
+    .filter((one) => one.finding.needsOtherImage || (started.includes(one) && !hasBusybox(one)))
+    .map(({ node }) => node.name)
+  const lacking = `there is no image with BusyBox on ${withoutBusybox.join(', ')}`
+  const connections =
+    servers.length > 0
+      ? await tryConnections(site, servers, { clusterDomain, service, timeoutMs: limits.connectMs })
+      : notTried(withoutBusybox.length > 0 ? lacking : 'no pod has started')
+  const inPart = (finding: Finding): Finding =>
+    finding.result === 'passed' && withoutBusybox.length > 0
+      ? warning(`${finding.reason}; ${lacking}`)
+      : finding
+  const findings = {
+    pods: judgeStarts(all, starts),
+    dns: inPart(connections.dns),
+    service: inPart(connections.service),
+    network: inPart(connections.network),
+  }
+  return { findings, nodes: nodes.map(({ name }) => name), withoutBusybox }
+}
+
+/** Also says which nodes took part. Pure. */
+function judgeStarts(all: readonly TrialNode[], starts: readonly Start[]): Finding {
+  const noRoom = all.length === 0 ? 'there is no node' : whyNoRoom(all)
+  if (starts.length === 0) return warning(`not tried: ${noRoom}`)
+  const left = all.flatMap(({ name, leftOut }) => (leftOut ? [`${name} (${leftOut})`] : []))
+  const usable = all.length - left.length
+  const scope = [
+    starts.length < usable
+      ? `on a sample of ${starts.length} of ${usable} nodes: ${starts.map(({ node }) => node.name).join(', ')}`
+      : `on ${usable} of ${all.length} nodes`,
+    ...(left.length > 0
+      ? [`left out: ${left.slice(0, mostNamed).join(', ')}${left.length > mostNamed ? ', …' : ''}`]
+      : []),
+  ].join('; ')
+  const found = ofNodes(
+    starts.map((one) => [one.node.name, withConditions(one)]),
+    scope,
+  )
+  return found.result === 'passed' && noRoom ? warning(`${scope}; ${noRoom}`) : found
+}
+
+async function trySecrets({ api, namespace }: Site, limits: TrialLimits): Promise<Finding> {
+  const secret = { metadata: { name: 'trial' }, stringData: { trial: 'nothing secret' } }
+  const refused = await api.create(`${pathOf(namespace)}/secrets`, secret).then(
+    () => undefined,
+    (error: unknown) => refusal('writing a Secret', error),
+  )
+  const listed = await listSecrets(api, limits)
+  return listed.result === 'failed' ? listed : (refused ?? listed)
+}
+
+/**
+ * Asks only for metadata, which the apiserver cannot give without decrypting each Secret. If its cache has failed, it
+ * answers a list with a limit from etcd, and then names the key. Source: `shouldDelegateListOnNotReadyCache`.
+ */
+async function listSecrets(api: KubeApi, { startMs }: TrialLimits): Promise<Finding> {
+  const accept = 'application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1'
+  const query = new URLSearchParams({ limit: '200' })
+  const deadline = performance.now() + startMs
+  let count = 0
+  try {
+    while (performance.now() < deadline) {
+      const text = await api.rawGet(`/api/v1/secrets?${query}`, { accept, timeoutMs: startMs })
+      const { metadata, items } = JSON.parse(text) as {
+        metadata: { continue?: string }
+        items: unknown[] | null
+      }
+      count += items?.length ?? 0
+      if (!metadata.continue) return pass(`one written, ${count} listed`)
+      query.set('continue', metadata.continue)
+    }
+    return warning(`the time ran out after ${count} were listed`)
+  } catch (error) {
+    return refusal('listing Secrets', error)
+  }
+}

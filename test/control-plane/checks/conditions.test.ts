@@ -1,0 +1,41 @@
+import { expect, test } from 'vitest'
+import {
+  apiServices,
+  nodeConditions,
+  noStuckNamespaces,
+} from '../../../src/control-plane/checks/conditions.ts'
+import { contextOf, healthy } from './support.ts'
+
+test('conditions of nodes, APIServices and namespaces are warnings that name their objects', async () => {
+  const observed = healthy()
+  const run = () =>
+    Promise.all(
+      [nodeConditions, apiServices, noStuckNamespaces].map((check) => check.run(contextOf(observed))),
+    )
+  const available = (name: string, status: string) => ({
+    metadata: { name },
+    status: { conditions: [{ type: 'Available', status, reason: 'MissingEndpoints' }] },
+  })
+  const deleted = (name: string, agoMs: number) => ({
+    metadata: { name, deletionTimestamp: new Date(Date.now() - agoMs).toISOString() },
+  })
+  const services = [available('v1.apps', 'True')]
+  const namespaces = [{ metadata: { name: 'default' } }, deleted('going', 10_000)]
+  observed.objects = {
+    '/apis/apiregistration.k8s.io/v1/apiservices': services,
+    '/api/v1/namespaces': namespaces,
+  }
+  expect((await run()).map(({ note }) => note)).toEqual([undefined, undefined, undefined])
+
+  observed.nodes[3].status.conditions.push({ type: 'DiskPressure', status: 'True' })
+  services.push(available('v1.example.com', 'False'))
+  namespaces.push(deleted('shop', 600_000))
+
+  expect(await run()).toEqual(
+    [/^nodes-1: DiskPressure/, /^v1.example.com: MissingEndpoints/, /^namespace shop /].map((reason) => ({
+      ok: true,
+      note: 'warning',
+      reason: expect.stringMatching(reason),
+    })),
+  )
+})
