@@ -17,6 +17,8 @@ export interface Roll {
   groups: readonly string[]
   /** Checks that have failed ever since. */
   checks: readonly string[]
+  /** Machines that need not show that pods start on them, because they are not new or have shown it. */
+  proven: readonly string[]
   /** Whether a master has been replaced. */
   tookMaster: boolean
   /** Whether a worker's successor has to prove that new machines work. */
@@ -67,6 +69,9 @@ export function beginRoll(
     planned,
     groups: health?.shortGroups.filter((group) => !isInvolved(group)) ?? [],
     checks: health?.failing.map(({ name }) => name) ?? [],
+    proven: machines
+      .filter((one) => planned.includes(one.id) || !successors.includes(one))
+      .map(({ id }) => id),
     tookMaster: false,
     tookWorker: successors.some(({ id, role }) => role === 'node' && broken.includes(id)),
     isTrial,
@@ -150,6 +155,15 @@ export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] 
   const checks = isExplained ? [] : health.failing.filter(({ name }) => !roll.checks.includes(name))
   const own = [...missing, ...unhealthy, ...quorum]
   return [own, withoutApi(health, taken), checks].find((found) => found.length > 0) ?? []
+}
+
+/** The new machines on which a pod has to start before these steps. Replacing what is broken does not wait for that. */
+export function unproven(roll: Roll, health: Health, next: readonly PlanStep[] | 'end'): string[] {
+  const repairs = next !== 'end' && replacements(next).some(({ machine }) => roll.broken.includes(machine))
+  if (roll.cloudOnly || repairs || whyNoDrain(health)) return []
+  return health.machines
+    .filter(({ id, problem, isStopped }) => problem === undefined && !isStopped && !roll.proven.includes(id))
+    .map(({ id }) => id)
 }
 
 const hasOldProblem = (roll: Roll, health: Health): boolean =>

@@ -81,6 +81,29 @@ export async function runTrial(api: KubeApi, options: TrialOptions): Promise<Tri
   return { findings: { ...findings, secrets, namespace: refused ?? namespace }, ...rest }
 }
 
+/**
+ * Starts a pod on each of these nodes, without the scheduler.
+ * @returns by node; `failed` only if the node is to blame. Nodes that are not Ready or are cordoned are missing.
+ */
+export async function tryNodes(
+  api: KubeApi,
+  names: readonly string[],
+  { limits, signal }: Pick<TrialOptions, 'limits' | 'signal'>,
+): Promise<Map<string, Finding>> {
+  const nodes = (await listNodes(api)).filter(({ name, leftOut }) => names.includes(name) && !leftOut)
+  if (nodes.length === 0) return new Map()
+  const site = await openSite(api, signal)
+  if ('result' in site) return new Map(nodes.map(({ name }) => [name, warning(site.reason)]))
+  try {
+    const starts = await startPods(site, nodes, { timeoutMs: limits.startMs, skipsScheduler: true })
+    return new Map(
+      starts.map((one) => [one.node.name, one.pod ? withConditions(one) : warning(one.finding.reason)]),
+    )
+  } finally {
+    await closeSite(site)
+  }
+}
+
 async function openSite(api: KubeApi, signal: AbortSignal | undefined): Promise<Site | Finding> {
   try {
     return (await sweep(api)) ?? { api, namespace: await createNamespace(api), signal }

@@ -1,5 +1,6 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { Progress } from '../../base/events.ts'
+import { warn } from '../../base/events.ts'
 import { rethrowTooNew } from '../../base/format.ts'
 import { untilClear } from '../../base/until.ts'
 import type { CheckResult } from '../../control-plane/checks/check.ts'
@@ -15,11 +16,14 @@ import {
   type Obstacle,
   obstacles,
   type Roll,
+  unproven,
 } from '../../core/plan/roll.ts'
 import type { PlanStep } from '../../core/steps.ts'
+import { warning } from '../../kube/trial/findings.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { withEtcdMembers } from './etcd.ts'
+import { tryMachines } from './trial.ts'
 import { tryControllers } from './try-controllers.ts'
 
 /** Each poll runs every check, and new machines need the processors too. */
@@ -27,6 +31,8 @@ const pauseMs = 1_000
 const slowPauseMs = 2_000
 /** How long checks that failed before may take to pass once the broken machines are gone. They may have another cause. */
 const healWithinMs = 60_000
+/** Each attempt to start a pod creates a namespace. */
+const trialPauseMs = 10_000
 
 async function withContext<T>(cluster: Cluster, action: (context: CheckContext) => Promise<T>): Promise<T> {
   const context = await (await cluster.controlPlane()).openCheckContext?.()
@@ -97,6 +103,7 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
   const { cloud } = cluster
   let roll = begun
   let lastHealth: Health | undefined
+  let failedTrial: { atMs: number; obstacles: Obstacle[] } | undefined
 
   async function observe(context: CheckContext, next: readonly PlanStep[] | 'end'): Promise<Obstacle[]> {
     const health = await observeHealth(context).catch(messageOf)
@@ -107,7 +114,27 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
     // poll tries again.
     if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))
       await withEtcdMembers(cluster, (etcd) => etcd.disarmIfBelowQuota()).catch(() => {})
-    return obstacles(roll, health, next)
+    const found = obstacles(roll, health, next)
+    return found.length > 0 ? found : startPodsOn(unproven(roll, health, next))
+  }
+
+  /** Only a pod that its node does not start is an obstacle. Anything else says nothing about the machine. */
+  async function startPodsOn(machines: readonly string[]): Promise<Obstacle[]> {
+    if (machines.length === 0) return []
+    if (failedTrial && performance.now() - failedTrial.atMs < trialPauseMs) return failedTrial.obstacles
+    const findings = await tryMachines(operation, cluster, machines).catch(
+      (error: unknown) => new Map(machines.map((id) => [id, warning(messageOf(error))])),
+    )
+    throwIfStopped(operation, cluster.name)
+    const found: Obstacle[] = []
+    for (const [id, { result, reason }] of findings) {
+      if (result === 'failed') found.push({ title: `Pods start on ${id}`, reason })
+      else roll = { ...roll, proven: [...roll.proven, id] }
+      if (result === 'warning')
+        warn(operation.report, `It is not known whether pods start on ${id}: ${reason}`)
+    }
+    failedTrial = found.length > 0 ? { atMs: performance.now(), obstacles: found } : undefined
+    return found
   }
 
   return {

@@ -12,7 +12,7 @@ import type { Finding, TrialStep } from '../../kube/trial/findings.ts'
 import { failure, trialSteps, warning } from '../../kube/trial/findings.ts'
 import { sample } from '../../kube/trial/nodes.ts'
 import type { TrialOptions } from '../../kube/trial/trial.ts'
-import { briefLimits, patientLimits, runTrial } from '../../kube/trial/trial.ts'
+import { briefLimits, patientLimits, runTrial, tryNodes } from '../../kube/trial/trial.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster, Operation } from '../operation.ts'
 
@@ -110,3 +110,15 @@ async function loadBusybox(
     return false
   }
 }
+
+/** By node, whether a pod starts there. See `tryNodes`. */
+export const tryMachines = (
+  operation: Operation,
+  cluster: Cluster,
+  machines: readonly string[],
+): Promise<Map<string, Finding>> =>
+  withAdminApi(
+    cluster,
+    (api) => tryNodes(api, machines, { limits: patientLimits, signal: operation.stop }),
+    apiLimits,
+  )

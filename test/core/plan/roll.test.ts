@@ -3,7 +3,14 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import type { Machine } from '../../../src/core/inventory.ts'
 import type { Health, MachineHealth } from '../../../src/core/plan/health.ts'
-import { afterObservation, afterSteps, beginRoll, mayHeal, obstacles } from '../../../src/core/plan/roll.ts'
+import {
+  afterObservation,
+  afterSteps,
+  beginRoll,
+  mayHeal,
+  obstacles,
+  unproven,
+} from '../../../src/core/plan/roll.ts'
 import type { NodeStep } from '../../../src/core/steps.ts'
 
 const text = readFileSync(join(import.meta.dirname, 'roll.cases.txt'), 'utf8')
@@ -84,4 +91,21 @@ test.each(cases.map(([title = '', ...lines]) => ({ title, lines })))('$title', (
   expect(found.map(({ reason, isFinal }) => (isFinal ? `final: ${reason}` : reason))).toEqual(
     expected.map((part) => expect.stringContaining(part)),
   )
+})
+
+test('new machines have to start a pod, also those of an earlier run, unless that cannot be tried', () => {
+  const machines = ['a1', 'w1', 'w2', 'w3'].map((id) => ({ id, ...placeOf(id) }) as Machine)
+  const ids = ['a1', 'w1', 'w2', 'w3', 'w4']
+  const begin = (faults: string[], cloudOnly = false) =>
+    beginRoll([stepFor('w1'), stepFor('w2')], { machines }, healthOf(ids, 1, faults, []), {
+      outdated: ['w1', 'w2'],
+      cloudOnly,
+    })
+  const asked = (roll, faults: string[] = []) => unproven(roll, healthOf(ids, 1, faults, []), [stepFor('w1')])
+
+  expect(asked(begin([]))).toEqual(['w3', 'w4'])
+  expect(asked(begin([]), ['unready w4'])).toEqual(['w3'])
+  expect(asked(begin([]), ['alarm'])).toEqual([])
+  expect(asked(begin([], true))).toEqual([])
+  expect(asked(begin(['unready w1']))).toEqual([])
 })

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/kube/api/api.ts'
 import { createNamespace, sweep } from '../../../src/kube/trial/namespaces.ts'
-import { runTrial, type TrialOptions, type TrialResult } from '../../../src/kube/trial/trial.ts'
+import { runTrial, type TrialOptions, type TrialResult, tryNodes } from '../../../src/kube/trial/trial.ts'
 import { podWith, readyNode, standInApi } from './stand-in-api.ts'
 
 /** For tests that wait until the time is over. */
@@ -60,8 +60,10 @@ test('a node without a sandbox is named with its event, and the others are still
   }
 
   const result = await run(api, { limits: { ...limits, startMs: shortMs } })
+  const byNode = await tryNodes(api, ['a', 'b'], { limits: { ...limits, startMs: shortMs } })
 
   expect(notPassed(result)).toEqual({ pods: saying(/^failed: on b: .*FailedCreatePodSandBox/) })
+  expect([...byNode].map(([node, { result: own }]) => `${node} ${own}`)).toEqual(['a passed', 'b failed'])
   expect([...world.objects.keys()]).toEqual([])
 })
 
