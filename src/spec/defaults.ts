@@ -87,6 +87,7 @@ export function clusterWithDefaults(
       addons: { storage: true, loadBalancer: true, metricsServer: true, ...given(spec.addons ?? {}) },
       ...(charts === undefined ? {} : { charts: charts.map((chart) => given(chart)) }),
       ...(spec.backups === undefined ? {} : { backups: given(spec.backups) }),
+      ...(spec.periodicTrial === undefined ? {} : { periodicTrial: spec.periodicTrial }),
       ...settingsIn(spec, CLUSTER_SETTINGS),
       ...cloudFields('fields', {
         ...spec,

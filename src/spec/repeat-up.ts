@@ -86,7 +86,16 @@ export function repeatUp(
 const masterZones = ({ groups }: Declaration): string[] =>
   groups.flatMap(({ spec }) => (spec.role === 'master' ? [spec.zones.join()] : [])).sort()
 
-const withoutFlags = ['addons', 'api', 'backups', 'charts', 'etcd', 'podSecurity', ...CLUSTER_SETTINGS]
+const withoutFlags = [
+  'addons',
+  'api',
+  'backups',
+  'charts',
+  'etcd',
+  'periodicTrial',
+  'podSecurity',
+  ...CLUSTER_SETTINGS,
+]
 
 /**
  * Whether the user gave a flag for this difference. A cluster declared in a file can have settings that flags cannot

@@ -164,6 +164,14 @@ export const clusterSchema = z
             default: 'warn',
           })
           .optional(),
+        periodicTrial: z
+          .boolean()
+          .meta({
+            description:
+              'Whether the coordinating master repeats the trial of `validate` every five minutes, on one node after the other.',
+            default: true,
+          })
+          .optional(),
         dnsZone: text(
           'AWS only: a Route 53 zone that gets a record for the Kubernetes API: `api.dnsName`, by default api.NAME.',
         ).optional(),

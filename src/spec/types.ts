@@ -42,6 +42,8 @@ export interface ClusterSpec {
     charts?: ChartSpec[]
     /** Earlier releases refuse this field, so it gets no stored default. */
     backups?: BackupsSpec
+    /** Whether the coordinating master repeats the trial. Default: true; earlier releases refuse this field. */
+    periodicTrial?: boolean
     aws?: AwsSpec
     /** The machines of a cluster with `cloud: hosts`. Their roles take the place of instance groups. */
     hosts?: HostSpec[]

@@ -79,6 +79,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
         ...settingsIn(etcd, ['extraArgs']),
       },
       podSecurity: spec.podSecurity,
+      periodicTrial: spec.periodicTrial,
       dnsZone: spec.dnsZone,
       cloudLabels: sorted(spec.cloudLabels),
       addons: {

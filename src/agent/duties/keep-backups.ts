@@ -1,5 +1,6 @@
 import { messageOf } from '../../base/errors.ts'
 import { backupIntervalMs } from '../../spec/backups.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import { parseStoredCluster } from '../../state/store/declarations.ts'
@@ -35,7 +36,9 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
       const work = due().map((etcd) => () => backUp(etcd, { etcd, manual: false }))
       if (backups.prune && performance.now() - prunedMs > pruneEveryMs) {
         prunedMs = performance.now()
-        work.push(() => runApart('prune-backups', {}))
+        work.push(async () => {
+          await runApart('prune-backups', {})
+        })
       }
       await forEach(work, (task) => task())
       // A backup whose copy failed is not repeated, so the reason stays until the next one.
@@ -61,11 +64,14 @@ export async function backUp(etcd: EtcdName, question: object): Promise<void> {
 export const recentBackups = async (context: AgentContext): Promise<Backup[]> =>
   context.provider.backups.list(new Date(Date.now() - 2 * (await declaredIntervalMs(context))))
 
-/** A new interval applies to running machines. */
-async function declaredIntervalMs({ store, identity, cluster }: AgentContext): Promise<number> {
+/** The declaration as it is now, for fields that apply to running machines. */
+export async function declaredNow({ store, identity, cluster }: AgentContext): Promise<ClusterSpec> {
   const { key, stored } = await store.recall(keys.clusterSpec(identity.cluster))
-  return backupIntervalMs((stored ? parseStoredCluster(stored.value, key) : cluster).spec)
+  return stored ? parseStoredCluster(stored.value, key) : cluster
 }
+
+const declaredIntervalMs = async (context: AgentContext): Promise<number> =>
+  backupIntervalMs((await declaredNow(context)).spec)
 
 /** Backups from the future do not count: a machine with a wrong clock took them. */
 export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number, everyMs: number): boolean {
@@ -74,11 +80,12 @@ export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number,
 }
 
 /** Runs a task in its own unit, where it takes no CPU from the control plane and is not counted as the agent's. */
-export async function runApart(task: string, question: object): Promise<void> {
+export async function runApart(task: string, question: object): Promise<unknown> {
   const input = JSON.stringify(question)
   const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']
   const program = [process.execPath, ...taskNodeFlags, process.argv[1] ?? '', task]
   const answer = await command('systemd-run', [...unit, ...program], { input, timeoutMs: longestTaskMs })
   const parsed = parseTaskAnswer(answer, task)
   if ('error' in parsed) throw new Error(parsed.error.message)
+  return parsed.answer
 }

@@ -2,15 +2,17 @@ import { joinDuties, notApproved, repairDuty } from '../../state/store/heartbeat
 import { keepComparing } from '../etcd/data.ts'
 import { keepSpace } from '../etcd/space.ts'
 import { repairMachines } from '../repair/repair.ts'
+import { sleepUnlessAborted } from '../tick.ts'
 import { coordinateWorkloads } from '../workloads/coordinate.ts'
 import { removeDeadNodes } from './dead-nodes.ts'
 import type { ClusterDuty } from './duty.ts'
 import { pruneEndpoints } from './endpoints.ts'
 import { joinTokens, needingTokens } from './join-tokens.ts'
-import { keepBackups } from './keep-backups.ts'
+import { declaredNow, keepBackups, runApart } from './keep-backups.ts'
 import { approveKubeletRequests, isItself } from './kubelet-requests.ts'
 import { forgetDeadMachines } from './machine-records.ts'
 import { keepMasterTaints, removeStaleTaints } from './master-taints.ts'
+import { trialKeeper, trialTickMs } from './repeat-trial.ts'
 
 /** Applies while the machines stay the same. A worker may be silent for days, and each check costs store requests. */
 const tokensEveryMs = 10_000
@@ -90,4 +92,19 @@ export const duties: readonly ClusterDuty[] = [
   { name: 'backups', serve: ({ context, signal }) => keepBackups(context, signal) },
   { name: 'space of etcd', serve: ({ context, signal }) => keepSpace(context, signal) },
   { name: 'data of etcd', serve: ({ context, signal }) => keepComparing(context, signal) },
+  {
+    name: 'trial',
+    async serve({ context, api, signal }) {
+      const keeper = trialKeeper({
+        api,
+        declared: () => declaredNow(context),
+        run: (question) => runApart('trial', question),
+      })
+      for (;;) {
+        await sleepUnlessAborted(trialTickMs, signal)
+        if (signal.aborted) return keeper.forget()
+        await keeper.tick()
+      }
+    },
+  },
 ]

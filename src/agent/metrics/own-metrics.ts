@@ -11,6 +11,7 @@ import type { Backup } from '../../state/backups/backup.ts'
 import { certificateInfo } from '../../state/pki/certificates.ts'
 import type { AgentEvent } from '../../state/store/events.ts'
 import { folders } from '../context.ts'
+import { trialSamples } from '../duties/repeat-trial.ts'
 import { readEtcdClientPki } from '../etcd/pki.ts'
 import { eventCounts, recordedEvents } from '../events/record.ts'
 import { waiting } from '../program.ts'
@@ -68,6 +69,7 @@ export function ownMetrics(
         ([reason, count]): Sample => ['holdfast_events_total', count, { reason }],
       ),
       ...(source.seat ? takeoverIn(recordedEvents(), source.seat) : []),
+      ...trialSamples(),
       ['holdfast_agent_resident_memory_bytes', process.memoryUsage.rss()],
     ]
   }

@@ -4,6 +4,8 @@ import type { InstanceProvider } from '../instance-provider.ts'
 import { takeBackup } from './backup.ts'
 import { answer } from './protocol.ts'
 import { advance, findCopies, prepareGeneration } from './recovery.ts'
+import type { TrialQuestion } from './trial.ts'
+import { tryOneNode } from './trial.ts'
 
 /**
  * Tasks that operators' commands run on a machine. They start the agent's program once more, with the task's name as
@@ -17,6 +19,7 @@ const tasks = {
   advance,
   'renew-kubelet': renewKubelet,
   'token-keys': observeTokenKeys,
+  trial: (_: InstanceProvider, question: TrialQuestion) => tryOneNode(question),
 } as const
 
 export type Tasks = typeof tasks

@@ -90,6 +90,7 @@ export function isSameSettings(one: AgentSettings, other: AgentSettings | undefi
       spec.backups,
       spec.balancer,
       spec.repair,
+      spec.periodicTrial,
       hosts,
       declared,
     ]

@@ -130,6 +130,15 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
       section: 'a-machine-runs-but-does-not-work',
     },
     {
+      // A trial runs every five minutes, so one or two failures do not fire it.
+      alert: 'HoldfastTrialFails',
+      severity: 'critical',
+      expr: `max by (step) (holdfast_trial_result{${own},result="failed"})`,
+      for: '15m',
+      summary: 'The trial keeps failing at the step {{ $labels.step }}, so applications may fail too.',
+      section: 'pods-do-not-start-or-connect',
+    },
+    {
       alert: 'HoldfastBackupOld',
       severity: 'warning',
       expr: `absent(time() - ${backup} < ${backupSeconds})`,

@@ -37,6 +37,8 @@ export const metricHelp = {
   holdfast_seat_takeover_duration_seconds: 'From then until its apiserver was ready.',
   holdfast_backup_timestamp_seconds: 'When the newest backup was taken.',
   holdfast_certificate_expiry_timestamp_seconds: 'When a certificate of this master expires.',
+  holdfast_trial_result: '1 for the result of each step of the last trial.',
+  holdfast_trial_timestamp_seconds: 'When the last trial ended.',
   holdfast_agent_resident_memory_bytes: 'The memory that the agent uses.',
 } as const
 

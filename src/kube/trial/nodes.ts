@@ -91,6 +91,10 @@ export function sample(nodes: readonly TrialNode[], most: number, offset: number
   return nodes.filter((node) => chosen.some((one) => one.node === node))
 }
 
+/** The node whose turn it is, and the next one as its peer. @param nodes sorted by name, as the API lists them */
+export const inTurn = (nodes: readonly TrialNode[], from: string): TrialNode[] =>
+  [...nodes.filter(({ name }) => name >= from), ...nodes.filter(({ name }) => name < from)].slice(0, 2)
+
 /** The trial tolerates every taint. This says if a pod without tolerations would find no node. */
 export function whyNoRoom(nodes: readonly TrialNode[]): string | undefined {
   const reasons = nodes.map(({ leftOut, taints }) => leftOut ?? (taints[0] && `tainted ${taints[0].key}`))

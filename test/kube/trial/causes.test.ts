@@ -11,7 +11,7 @@ import {
   whyStuck,
 } from '../../../src/kube/trial/causes.ts'
 import { failure, pass, refusal, warning } from '../../../src/kube/trial/findings.ts'
-import { sample, trialNode, unwellConditions, whyNoRoom } from '../../../src/kube/trial/nodes.ts'
+import { inTurn, sample, trialNode, unwellConditions, whyNoRoom } from '../../../src/kube/trial/nodes.ts'
 
 const cases = readFileSync(join(import.meta.dirname, 'causes.cases.txt'), 'utf8')
   .split(/^= /m)
@@ -57,6 +57,12 @@ test('a sample has every kind of node and those that are not well, and moves on'
 
   expect(names(sample(nodes, 3, 0))).toEqual(['w1', 'w9', 'x'])
   expect(names(sample(nodes, 3, 2))).toEqual(['w3', 'w9', 'x'])
+})
+
+test('turns go round, also past a node that is gone', () => {
+  const nodes = [node('a'), node('b'), node('d')]
+
+  expect(['', 'c', 'e'].map((from) => names(inTurn(nodes, from)).join(''))).toEqual(['ab', 'da', 'ab'])
 })
 
 test('a cluster has no room if every node is tainted or cordoned', () => {

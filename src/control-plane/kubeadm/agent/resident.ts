@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { sleepUnlessExpired } from '../../../agent/certificates/served-expiry.ts'
 import { command } from '../../../agent/command.ts'
 import { backUp, isDue, runApart } from '../../../agent/duties/keep-backups.ts'
+import { trialKeeper, trialTickMs } from '../../../agent/duties/repeat-trial.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { leaveSlowDisk } from '../../../agent/etcd/slow-disk.ts'
 import { publishEvents, toKubernetes } from '../../../agent/events/publish.ts'
@@ -110,6 +111,7 @@ export async function runResident(): Promise<void> {
       10_000,
       installedKeeper(ownApi(inKubernetes('admin.conf')), isLeader),
     )
+    void repeat('trial', trialTickMs, leadersTrial(cluster))
     if (settings.hasAddons) void repeat('add-ons', 5_000, () => coordinate(context.workloads, cluster))
   }
   await command('systemd-notify', ['--ready'], { env: { NOTIFY_SOCKET: process.env['NOTIFY_SOCKET'] ?? '' } })
@@ -243,6 +245,15 @@ function spaceKeeper(): () => Promise<void> {
     })
     if (reason) throw new Error(reason)
   }
+}
+
+function leadersTrial(cluster: ClusterSpec): () => Promise<void> {
+  const keeper = trialKeeper({
+    api: ownApi(inKubernetes('admin.conf')),
+    declared: async () => cluster,
+    run: (question) => runApart('trial', question),
+  })
+  return async () => ((await isLeader()) ? keeper.tick() : keeper.forget())
 }
 
 /** etcd has one leader at a time, so its master can look after the add-ons without a lock. */

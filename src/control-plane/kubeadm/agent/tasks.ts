@@ -1,4 +1,5 @@
 import { longestTaskMs } from '../../../agent/tasks/protocol.ts'
+import { tryOneNode } from '../../../agent/tasks/trial.ts'
 import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
 import { takeBackup } from './backup.ts'
 import { drainApiserver, endDrain } from './balancer.ts'
@@ -71,6 +72,7 @@ export const tasks = {
   'working-components': workingComponents,
   'follow-marks': followMarks,
   'move-pods': alone(movePods),
+  trial: tryOneNode,
   backup: takeBackup,
   copies: alone(findCopies),
   'stop-control-plane': alone(stopControlPlane),

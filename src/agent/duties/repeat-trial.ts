@@ -1,0 +1,77 @@
+import { messageOf } from '../../base/errors.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import type { Sample } from '../../kube/monitoring/exposition.ts'
+import { sweep } from '../../kube/trial/namespaces.ts'
+import type { TrialResult } from '../../kube/trial/trial.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
+import { print } from '../program.ts'
+import type { TrialQuestion } from '../tasks/trial.ts'
+
+export const trialTickMs = 60_000
+const ticksPerTrial = 5
+
+export interface TrialKeeper {
+  /**
+   * The coordinating master calls it once a minute. It never throws and reports nothing as waiting, because `validate`
+   * runs a trial of its own.
+   */
+  tick(): Promise<void>
+  /** Another master coordinates now. */
+  forget(): void
+}
+
+interface Means {
+  api(): Promise<KubeApi>
+  declared(): Promise<ClusterSpec>
+  /** Runs the task `trial`, whose memory is not the agent's. */
+  run(question: TrialQuestion): Promise<unknown>
+}
+
+let samples: Sample[] = []
+
+/** The result of this master's last trial, while it coordinates. */
+export const trialSamples = (): Sample[] => samples
+
+/** Removes what killed trials left, and repeats the trial on one node after the other. */
+export function trialKeeper({ api, declared, run }: Means): TrialKeeper {
+  let ticks = 0
+  let from = ''
+
+  async function tryNext(): Promise<void> {
+    const { spec } = await declared()
+    if (spec.periodicTrial === false) {
+      samples = []
+      return
+    }
+    const { findings, nodes } = (await run({
+      clusterDomain: spec.networking.clusterDomain,
+      from,
+    })) as TrialResult
+    const [node = from, next = node] = nodes
+    const steps = Object.entries(findings)
+    for (const [step, { result, reason }] of steps)
+      if (result !== 'passed') print(`trial: ${step}: ${result}: ${reason}`)
+    samples = [
+      ...steps.map(([step, { result }]): Sample => ['holdfast_trial_result', 1, { step, result, node }]),
+      ['holdfast_trial_timestamp_seconds', Math.floor(Date.now() / 1000)],
+    ]
+    // It stays with nodes that fail, so that the alert lasts as long as the fault.
+    from = steps.some(([, { result }]) => result === 'failed') ? node : next
+  }
+
+  return {
+    async tick() {
+      ticks += 1
+      try {
+        if (ticks % ticksPerTrial === 0) await tryNext()
+        await sweep(await api())
+      } catch (error) {
+        print(`trial: ${messageOf(error)}`)
+      }
+    },
+    forget() {
+      ticks = 0
+      samples = []
+    },
+  }
+}
