@@ -50,7 +50,7 @@ export interface CheckContext {
   coredns(): Promise<Deployment | undefined>
   /** The Kubernetes version whose CoreDNS and kube-proxy the agents installed last. */
   installedVersion(): Promise<string | undefined>
-  /** Every object of a resource, such as `/api/v1/services`. The path has no query. */
+  /** Every object of a resource, such as `/api/v1/services`. The path may have a selector. */
   objects<T extends KubeObject>(path: string): Promise<T[]>
   /**
    * Sends a write through admission, but stores nothing.
@@ -70,6 +70,9 @@ export type ApiContext = Pick<
   CheckContext,
   'declaration' | 'inventory' | 'heartbeat' | 'nodes' | 'objects' | 'kubeletHealth' | 'dryRun'
 >
+
+/** Lets the apiserver answer a list without etcd. */
+export const fromCache = (path: string): string => `${path}${path.includes('?') ? '&' : '?'}resourceVersion=0`
 
 export const dryRunWith =
   (api: () => Promise<KubeApi>): CheckContext['dryRun'] =>
@@ -124,7 +127,7 @@ export function createCheckContext({
     return apiAt(`https://${endpoint.address}:${endpoint.port}`, endpoint.certificateName)
   }
   const items = <T>(path: string) =>
-    once(path, async () => (await (await api()).list<T>(`${path}?resourceVersion=0`)).items)
+    once(path, async () => (await (await api()).list<T>(fromCache(path))).items)
 
   const view = async (name: EtcdName): Promise<EtcdView<Machine>> => {
     const masters = (await inventory()).machines.filter(

@@ -3,6 +3,7 @@ import type { ApiCheck, Check } from './check.ts'
 import { apiserversReady, componentsStarted, corednsAvailable, kubeProxyPods } from './components.ts'
 import { apiServices, nodeConditions, noStuckNamespaces } from './conditions.ts'
 import { etcdVoters, founding } from './etcd.ts'
+import { portsAreFree } from './host-ports.ts'
 import { balancerTargets, endpointReady, machinesRunning } from './machines.ts'
 import { kubeletsReached, mastersReady, workersReady } from './nodes.ts'
 import { builtInRoles } from './roles.ts'
@@ -31,4 +32,5 @@ export const apiChecks: readonly ApiCheck[] = [
   nodeConditions,
   apiServices,
   noStuckNamespaces,
+  portsAreFree,
 ]

@@ -17,7 +17,7 @@ import { type BalancerSpec, type ClusterSpec, type Declaration, hostsZone } from
 import { repairPart, repairsIn, stoppedPart } from '../../../state/store/heartbeats.ts'
 import { addonChecks } from '../../checks/addons.ts'
 import { type ApiCheck, type CheckResult, type ChecksBeside, outcome } from '../../checks/check.ts'
-import { type ApiContext, dryRunWith } from '../../checks/context.ts'
+import { type ApiContext, dryRunWith, fromCache } from '../../checks/context.ts'
 import { apiChecks } from '../../checks/list.ts'
 import { runCheck } from '../../checks/run.ts'
 import type { Access } from '../connect/access.ts'
@@ -241,9 +241,7 @@ async function commonChecks(
   { facts, nodes }: ObservedCluster,
   beside: ChecksBeside | undefined,
 ): Promise<CheckResult[]> {
-  const objects = once((path: string) =>
-    readApi(async (one) => (await one.list(`${path}?resourceVersion=0`)).items),
-  )
+  const objects = once((path: string) => readApi(async (one) => (await one.list(fromCache(path))).items))
   // A webhook may be the reason why a declared host has no Node.
   const hosts = [
     ...nodes,
