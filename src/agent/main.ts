@@ -14,6 +14,7 @@ import { runMaster } from './master.ts'
 import { closePodNetwork } from './node/close-pod-network.ts'
 import { loadImages, loadMasterImages } from './node/images.ts'
 import { routeServices } from './node/pod-network.ts'
+import { keepServiceRules } from './node/service-rules.ts'
 import {
   collectGarbage,
   feedWatchdog,
@@ -77,6 +78,7 @@ async function start(open: () => Promise<InstanceProvider>): Promise<void> {
   void loadImages(context)
   void loadMasterImages(context)
   void routeServices(context)
+  keepServiceRules()
   void keepStopped(context)
   collectGarbage()
   await closePodNetwork(context)

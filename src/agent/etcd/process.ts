@@ -4,6 +4,7 @@ import type { EtcdName } from '../../spec/types.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'
 import { readIfThere, writeIfChanged } from '../files.ts'
+import { etcdHostsFile } from '../node/hosts-file.ts'
 import { type EndOptions, endStaticPod, hasManifest, manifestOf } from '../static-pod.ts'
 
 const foundingUnit = (etcd: EtcdName): string => `holdfast-found-${etcd}`
@@ -60,6 +61,7 @@ export async function startPod(
     member: { ...member, initialState: 'existing' },
     hostDataDir,
     hostPkiDir: folders.etcdPki,
+    hostsFile: etcdHostsFile,
   })
   await writeIfChanged(manifest(member.etcd), await adjust(pod))
 }

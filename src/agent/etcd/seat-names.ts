@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { AgentContext } from '../context.ts'
-import { writeHosts } from '../node/hosts-file.ts'
+import { etcdHostsFile, writeHosts } from '../node/hosts-file.ts'
 import { readSeats } from './claim.ts'
 import type { EtcdMemberLoop } from './member.ts'
 
@@ -24,6 +24,7 @@ export async function updateHosts(context: AgentContext, machines: readonly Mach
       return [record.seat, alive?.address ?? record.address]
     }),
   )
+  await writeHosts(context.identity.cluster, seats, etcdHostsFile)
   await writeHosts(context.identity.cluster, seats)
   return records.map(({ revision }) => revision).join()
 }

@@ -3,6 +3,9 @@ import { memberHostName } from '../../kube/etcd/member-flags.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import { readIfThere } from '../files.ts'
 
+/** The hosts file of etcd's pods. Other programs replace /etc/hosts by a rename, and a pod would keep the old one. */
+export const etcdHostsFile = '/var/lib/holdfast/etcd-hosts'
+
 const begin = '# holdfast: members of etcd'
 const end = '# holdfast: end'
 
@@ -41,7 +44,7 @@ export const writeHosts = (
   path?: string,
 ): Promise<void> => changeHostsFile((text) => withSeats(text, cluster, seats), path)
 
-/** Writes in place, because etcd's pods mount this very file. After a rename they would keep the old one. */
+/** Writes in place, because pods may mount this very file. After a rename they would keep the old one. */
 export async function changeHostsFile(change: (text: string) => string, path = '/etc/hosts'): Promise<void> {
   const before = (await readIfThere(path)) ?? '127.0.0.1 localhost\n'
   const after = change(before)

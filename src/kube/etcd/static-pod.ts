@@ -11,6 +11,8 @@ export interface EtcdPod {
   /** On the machine: `MOUNT/CLUSTERID-MEMBERID`. The pod does not start if it is missing. */
   hostDataDir: string
   hostPkiDir: string
+  /** On the machine: the pod's /etc/hosts, which names the seats. */
+  hostsFile: string
 }
 
 /** The static pod of one member, for kubelet (JSON is valid YAML). */
@@ -59,7 +61,7 @@ export function renderEtcdPod(pod: EtcdPod): string {
       volumes: [
         { name: 'data', hostPath: { path: pod.hostDataDir, type: 'Directory' } },
         { name: 'pki', hostPath: { path: pod.hostPkiDir, type: 'Directory' } },
-        { name: 'hosts', hostPath: { path: '/etc/hosts', type: 'File' } },
+        { name: 'hosts', hostPath: { path: pod.hostsFile, type: 'File' } },
       ],
     },
   }

@@ -27,6 +27,7 @@ const podOf = (etcd: 'main' | 'events') =>
       member: member({ etcd }),
       hostDataDir: '/var/lib/holdfast/volumes/main/cid-mid',
       hostPkiDir: '/etc/kubernetes/pki/etcd',
+      hostsFile: '/var/lib/holdfast/etcd-hosts',
     }),
   )
 
@@ -117,7 +118,8 @@ describe('the static pod', () => {
     expect(command.join(' ')).not.toContain('=new')
   })
 
-  test('sees the machine’s own hosts file, which names the seats', () => {
+  test('sees the agent’s hosts file, which names the seats', () => {
+    expect(podOf('main').spec.volumes.at(-1).hostPath.path).toBe('/var/lib/holdfast/etcd-hosts')
     const [container] = podOf('main').spec.containers
 
     expect(container.volumeMounts).toContainEqual({ name: 'hosts', mountPath: '/etc/hosts', readOnly: true })

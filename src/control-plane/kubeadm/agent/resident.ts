@@ -16,6 +16,7 @@ import { ownApi } from '../../../agent/node/own-api.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
 import { routeServices } from '../../../agent/node/pod-network.ts'
 import { keepRegistered } from '../../../agent/node/registration.ts'
+import { keepServiceRules } from '../../../agent/node/service-rules.ts'
 import { collectGarbage, feedWatchdog, print, reportWaiting, waiting } from '../../../agent/program.ts'
 import { healingNotes } from '../../../agent/repair/notes.ts'
 import { superviseWorkloads, type Workloads } from '../../../agent/workloads/supervise.ts'
@@ -83,6 +84,7 @@ export async function runResident(): Promise<void> {
   if (!existsSync(cniConfigFile) || !(await isActive('kubelet'))) await closePodNetwork(context)
   if (hasPodNetwork) void repeat('settings of the kernel', 5_000, prepareKernelForPods)
   if (hasPodNetwork) void routeServices(context)
+  keepServiceRules()
   if (hasPodNetwork || settings.hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
   void keepRegistered(
     context,
