@@ -14,6 +14,7 @@ let setup: TestOperation
 let archive: string
 /** What each machine was asked to import. */
 let imported: string[]
+let pinned: string[]
 let commands: string[]
 let importing: (machine: string) => string
 
@@ -30,6 +31,7 @@ beforeEach(async () => {
   mkdirSync(dirname(archive), { recursive: true })
   writeFileSync(archive, tar('one'))
   imported = []
+  pinned = []
   commands = []
   importing = () => `unpacking ${image} (sha256:1)...done\n`
   setup.cloud.host = async (name) => host(name)
@@ -44,7 +46,8 @@ const tar = (content: string): string => `${content.padEnd(257, '\0')}ustar${'\0
 const host = (name: string): Host => ({
   name,
   run: async (words) => {
-    if (words[0] !== 'ctr') return { stdout: '', stderr: '' }
+    if (words.includes('label')) pinned.push(`${name} ${words.slice(-2).join(' ')}`)
+    if (!words.includes('import')) return { stdout: '', stderr: '' }
     commands.push(words.slice(3, -1).join(' '))
     const stdout = importing(name)
     imported.push(name)
@@ -80,6 +83,9 @@ test('into every machine, and kept for later ones; again changes nothing', async
   await loadImage()
 
   expect(result).toEqual({ images: [image], machines: 2 })
+  expect(new Set(pinned)).toEqual(
+    new Set(['one', 'two'].map((id) => `${id} ${image} io.cri-containerd.pinned=pinned`)),
+  )
   expect(before).toEqual([expect.stringMatching(/^[0-9a-f]{16}-[0-9a-f]{16}\.tar$/)])
   expect(kept()).toEqual(before)
 })

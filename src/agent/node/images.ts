@@ -13,7 +13,7 @@ const done = join(folders.state, 'images.json')
 const firstPauseMs = 1_000
 const longestPauseMs = 60_000
 
-/** Imports image archives that users loaded before this machine existed. Each is imported once. */
+/** Imports image archives that users loaded before this machine existed. Each is imported once, and pinned. */
 export async function loadImages(context: AgentContext): Promise<void> {
   const imported = new Set(JSON.parse((await readIfThere(done)) ?? '[]') as string[])
   const archives = (await readdir(folders.images).catch(() => [])).filter((name) => name.endsWith('.tar'))
@@ -24,9 +24,22 @@ export async function loadImages(context: AgentContext): Promise<void> {
       // The image's name, if the archive does not contain it.
       const image = await readIfThere(`${archive}.name`)
       const naming = image === undefined ? [] : ['--index-name', image]
-      await command('ctr', ['--namespace', 'k8s.io', 'images', 'import', ...naming, archive], {
-        timeoutMs: 300_000,
-      })
+      await command(
+        'ctr',
+        [
+          '--namespace',
+          'k8s.io',
+          'images',
+          'import',
+          '--local',
+          `--label=${pinnedImage}`,
+          ...naming,
+          archive,
+        ],
+        {
+          timeoutMs: 300_000,
+        },
+      )
       imported.add(name)
       await writeDurably(done, JSON.stringify([...imported]))
     },

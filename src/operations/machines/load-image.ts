@@ -21,7 +21,7 @@ interface ImageSource {
   path: string
   /** The image's name, for an archive that does not contain it. */
   tag?: string
-  /** The image is Holdfast's own and is in no registry, so kubelet must never remove it. */
+  /** The image is Holdfast's own, so the user need not keep it for later machines. */
   isOwn?: boolean
   /** The machines that get it. Default: all. */
   only?: readonly string[]
@@ -64,7 +64,8 @@ export async function loadImage(
       const attempts = some.slice(from, from + atOnce).map(async ({ id }) => {
         const host = await cloud.host(id)
         for (const image of await importInto(host, draft, source, name)) {
-          if (isOwn) await host.run(['ctr', '--namespace', 'k8s.io', 'images', 'label', image, pinnedImage])
+          // It may be in no registry, so kubelet must not remove it when the disk gets full.
+          await host.run(['ctr', '--namespace', 'k8s.io', 'images', 'label', image, pinnedImage])
           images.add(image)
         }
         importedBy.add(id)
