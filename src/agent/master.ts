@@ -49,6 +49,7 @@ import { keepOwnNode } from './node/own-node.ts'
 import { declaredNode, keepRegistered } from './node/registration.ts'
 import { seedNodeIfStuck } from './node/seed-node.ts'
 import { withSettings } from './settings/own-settings.ts'
+import { watchManifestCopies } from './static-pod.ts'
 import { isMissing, isStopped, stopForGood } from './stopped.ts'
 import { tick } from './tick.ts'
 
@@ -92,6 +93,7 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
   const [main, events] = [run('main'), run('events')]
   void keepHosts(context, [main, events])
   void watchDisks(context)
+  watchManifestCopies(context.reportWaiting)
   void leaveSlowDisk(() => clientUrl(context.identity.cluster, 'main', seat))
   void serveMetrics({
     seat,

@@ -1,18 +1,36 @@
 import { existsSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
+import { readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError } from '../base/errors.ts'
 import { until } from '../base/until.ts'
+import { describeCopies, manifestCopies } from '../kube/config/manifest-copies.ts'
+import { copiesPart } from '../state/store/heartbeats.ts'
 import { command, ctr } from './command.ts'
 import { folders } from './context.ts'
 
 const pollIntervalMs = 300
+const copiesEveryMs = 15_000
 
 /** Where kubelet reads the manifest of a static pod. */
 export const manifestOf = (pod: string): string => join(folders.manifests, `${pod}.yaml`)
 
 /** Synchronous, because it is called several times a second and the thread pool would cost more than the check. */
 export const hasManifest = (pod: string): boolean => existsSync(manifestOf(pod))
+
+/** Reports copies of the control plane's manifests. They are the administrator's files, so they are left alone. */
+export function watchManifestCopies(reportWaiting: (part: string, reason: string | undefined) => void): void {
+  let reported: string | undefined
+  async function check(): Promise<void> {
+    const copies = await manifestCopies(folders.manifests, await readdir(folders.manifests), (path) =>
+      readFile(path, 'utf8'),
+    )
+    const reason = copies.length > 0 ? `${describeCopies(copies)}. Move it to another folder` : undefined
+    if (reason !== reported) reportWaiting(copiesPart, reason)
+    reported = reason
+  }
+  // A new master has no such folder yet.
+  setInterval(() => check().catch(() => {}), copiesEveryMs).unref()
+}
 
 export interface EndOptions {
   timeoutMs?: number

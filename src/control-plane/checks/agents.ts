@@ -1,6 +1,13 @@
 import { nodeLeasesPath } from '../../base/constants.ts'
 import type { Lease } from '../../kube/api/objects.ts'
-import { inUnits, policiesPart, repairDuty, repairsIn, workloadsPart } from '../../state/store/heartbeats.ts'
+import {
+  copiesPart,
+  inUnits,
+  policiesPart,
+  repairDuty,
+  repairsIn,
+  workloadsPart,
+} from '../../state/store/heartbeats.ts'
 import { type Check, failed, passed, warned } from './check.ts'
 
 /** Agents report every 20 s, and on AWS every minute. */
@@ -46,6 +53,19 @@ export const noRepairs: Check = {
     ]
     if (notes.length === 0) return passed('no machine is reported as broken')
     return warned(notes.join('; '))
+  },
+}
+
+export const noManifestCopies: Check = {
+  name: 'manifests',
+  title: 'Each component has one manifest',
+  async run(context) {
+    const masters = (await context.inventory()).machines.filter(({ role }) => role === 'master')
+    const reports = await Promise.all(masters.map(({ id }) => context.heartbeat(id)))
+    const copies = reports.flatMap((report) =>
+      report?.waiting[copiesPart] ? [`${report.machine}: ${report.waiting[copiesPart]}`] : [],
+    )
+    return copies.length > 0 ? warned(copies.join('; ')) : passed('no master reports a copy')
   },
 }
 

@@ -8,7 +8,7 @@ import { type OperatorCredentials, operatorCredentials } from '../../state/pki/c
 import { readGenesis, readSeatRecords } from '../../state/store/etcd-records.ts'
 import { readHeartbeat } from '../../state/store/heartbeats.ts'
 import { addonChecks } from '../checks/addons.ts'
-import { agentsReport, noRepairs, workloadsRun } from '../checks/agents.ts'
+import { agentsReport, noManifestCopies, noRepairs, workloadsRun } from '../checks/agents.ts'
 import { recentBackups } from '../checks/backups.ts'
 import type { Check, CheckResult } from '../checks/check.ts'
 import { type CheckContext, createCheckContext } from '../checks/context.ts'
@@ -54,6 +54,7 @@ export async function checkSeats(
         roomOnDisks,
         nothingUnfinished,
         agentsReport,
+        noManifestCopies,
         workloadsRun,
         ...apiChecks,
         recentBackups,

@@ -1,10 +1,18 @@
+import { folders } from '../../agent/context.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
 import { untilClear } from '../../base/until.ts'
 import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { type ComponentName, componentNames, planChange } from '../../core/quorum/components.ts'
+import {
+  type ComponentName,
+  componentNames,
+  planChange,
+  stoppedBy,
+  unitNames,
+} from '../../core/quorum/components.ts'
 import { mayStop } from '../../core/quorum/may-stop.ts'
+import { describeCopies, manifestCopies } from '../../kube/config/manifest-copies.ts'
 import { type Heartbeat, heartbeatFormat, stoppedPart } from '../../state/store/heartbeats.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
@@ -101,6 +109,7 @@ async function changeRound(
     )
     const answer = mayStop(observedMasters(masters, observed), stops)
     if (!answer.may) throw refused(action, answer.reason, changes.length > 1)
+    for (const { machine, wanted } of changes) await refuseCopies(cloud, machine, wanted)
   }
   const changed = await Promise.all(
     changes.map((change) => {
@@ -123,6 +132,28 @@ async function changeRound(
     }),
   )
   return changed.flat()
+}
+
+/** @throws HoldfastError `component-not-changed` if a copy of its manifest would keep a component running */
+async function refuseCopies(
+  cloud: Targets['cloud'],
+  machine: string,
+  wanted: readonly ComponentName[],
+): Promise<void> {
+  if (wanted.every((name) => unitNames.includes(name))) return
+  const host = await cloud.host(machine)
+  const { stdout } = await host.run(['ls', folders.manifests])
+  const affected = stoppedBy(new Map(wanted.map((name) => [name, 'stop'])))
+  const all = await manifestCopies(folders.manifests, stdout.split('\n'), (path) => host.readFile(path))
+  const copies = all.filter(({ component }) => affected.includes(component))
+  if (copies.length === 0) return
+  throw new HoldfastError(
+    'component-not-changed',
+    `Nothing was changed on ${machine}: ${describeCopies(copies)}, and kubelet would keep running it`,
+    {
+      remedy: 'Move that file to another folder.',
+    },
+  )
 }
 
 const refused = (action: 'stop' | 'restart', reason: string, several: boolean): HoldfastError =>

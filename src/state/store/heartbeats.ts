@@ -124,3 +124,6 @@ export function inUnits(ms: number): string {
   if (seconds < 7200) return `${Math.round(seconds / 60)} min`
   return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} d`
 }
+
+/** A master has a second manifest of one of its components. */
+export const copiesPart = 'manifests'

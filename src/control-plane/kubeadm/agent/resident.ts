@@ -19,6 +19,7 @@ import { keepRegistered } from '../../../agent/node/registration.ts'
 import { keepServiceRules } from '../../../agent/node/service-rules.ts'
 import { collectGarbage, feedWatchdog, print, reportWaiting, waiting } from '../../../agent/program.ts'
 import { healingNotes } from '../../../agent/repair/notes.ts'
+import { watchManifestCopies } from '../../../agent/static-pod.ts'
 import { superviseWorkloads, type Workloads } from '../../../agent/workloads/supervise.ts'
 import { messageOf } from '../../../base/errors.ts'
 import type { HealingNote } from '../../../core/healing/leadership.ts'
@@ -100,6 +101,7 @@ export async function runResident(): Promise<void> {
   startHealing(stored, cluster)
   if (settings.role === 'master') {
     void leaveSlowDisk(ownUrl)
+    watchManifestCopies(reportWaiting)
     void serveMetrics({
       etcdUrls: () => ({ main: ownUrl() }),
       apiserverPort: () => Number(apiPortIn(ownManifests())),
