@@ -13,8 +13,8 @@ import type { InstanceProvider } from './instance-provider.ts'
 import { runMaster } from './master.ts'
 import { closePodNetwork } from './node/close-pod-network.ts'
 import { loadImages, loadMasterImages } from './node/images.ts'
+import { keepRules } from './node/keep-rules.ts'
 import { routeServices } from './node/pod-network.ts'
-import { keepServiceRules } from './node/service-rules.ts'
 import {
   collectGarbage,
   feedWatchdog,
@@ -78,7 +78,7 @@ async function start(open: () => Promise<InstanceProvider>): Promise<void> {
   void loadImages(context)
   void loadMasterImages(context)
   void routeServices(context)
-  keepServiceRules()
+  keepRules(context)
   void keepStopped(context)
   collectGarbage()
   await closePodNetwork(context)

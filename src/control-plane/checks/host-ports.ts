@@ -1,18 +1,6 @@
-import { ports } from '../../base/constants.ts'
-import { definitionOf } from '../../clouds/registry.ts'
 import type { Pod } from '../../kube/api/objects.ts'
+import { reservedPorts } from '../../kube/network/reserved-ports.ts'
 import { type ApiCheck, passed, warned } from './check.ts'
-
-const ofEveryMaster = [
-  ...[
-    ports.apiserver,
-    ports.kubelet,
-    ports.metrics,
-    ports['kube-controller-manager'],
-    ports['kube-scheduler'],
-  ],
-  ...Object.values(ports.etcd.main),
-]
 
 /** Static pods are the control plane, or the administrator's own. Pure. */
 function takenBy({ metadata, spec, status }: Pod, reserved: readonly number[]): number[] {
@@ -25,13 +13,12 @@ function takenBy({ metadata, spec, status }: Pod, reserved: readonly number[]): 
     )
 }
 
-/** A host port redirects new connections to the pod, even if a component already listens there. */
+/** Agents keep these ports for the control plane, but a pod network with eBPF bypasses their rules. */
 export const portsAreFree: ApiCheck = {
   name: 'ports',
-  title: 'No pod takes a port of the control plane',
+  title: 'No pod asks for a port of the control plane',
   async run(context) {
-    const hasSeats = definitionOf(context.declaration.cluster.spec).controlPlane === 'seats'
-    const reserved = [...ofEveryMaster, ...(hasSeats ? Object.values(ports.etcd.events) : [])]
+    const reserved = reservedPorts(context.declaration.cluster.spec, 'master')
     const masters = (await context.inventory()).machines.filter(({ role }) => role === 'master')
     const lists = await Promise.all(
       masters.map(({ id }) => context.objects<Pod>(`/api/v1/pods?fieldSelector=spec.nodeName%3D${id}`)),
@@ -45,6 +32,8 @@ export const portsAreFree: ApiCheck = {
         ),
       )
     if (taken.length === 0) return passed('none')
-    return warned(`${taken.join('; ')}. Give it another port, or keep it off the masters`)
+    return warned(
+      `${taken.join('; ')}. That port belongs to the control plane: give the pod another one, or keep it off the masters`,
+    )
   },
 }

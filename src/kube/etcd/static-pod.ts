@@ -42,8 +42,6 @@ export function renderEtcdPod(pod: EtcdPod): string {
           image: pod.image,
           imagePullPolicy: 'IfNotPresent',
           command: ['etcd', ...memberFlags(pod.member)],
-          // The scheduler and kubelet then keep pods with the same host port away, which would get etcd's connections.
-          ports: Object.values(ports.etcd[etcd]).map((port) => ({ containerPort: port, hostPort: port })),
           resources: {
             requests: { cpu: etcd === 'main' ? '200m' : '100m', memory: etcd === 'main' ? '100Mi' : '50Mi' },
           },

@@ -101,16 +101,6 @@ describe('the static pod', () => {
     for (const { hostPath } of volumes) expect(['Directory', 'File']).toContain(hostPath.type)
   })
 
-  test.each(['main', 'events'] as const)('of %s claims every port that it listens on', (etcd) => {
-    const [{ command, ports }] = podOf(etcd).spec.containers
-    const listens = command
-      .filter((word) => word.startsWith('--listen-'))
-      .join(',')
-      .match(/(?<=:)\d+/g)
-
-    expect(new Set(ports.map(({ hostPort }) => String(hostPort)))).toEqual(new Set(listens))
-  })
-
   test('never founds', () => {
     const { command } = podOf('main').spec.containers[0]
 

@@ -12,11 +12,11 @@ import { writeIfChanged } from '../../../agent/files.ts'
 import type { Identity } from '../../../agent/instance-provider.ts'
 import { serveMetrics } from '../../../agent/metrics/serve.ts'
 import { closePodNetwork, prepareKernelForPods } from '../../../agent/node/close-pod-network.ts'
+import { keepRules } from '../../../agent/node/keep-rules.ts'
 import { ownApi } from '../../../agent/node/own-api.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
 import { routeServices } from '../../../agent/node/pod-network.ts'
 import { keepRegistered } from '../../../agent/node/registration.ts'
-import { keepServiceRules } from '../../../agent/node/service-rules.ts'
 import { collectGarbage, feedWatchdog, print, reportWaiting, waiting } from '../../../agent/program.ts'
 import { healingNotes } from '../../../agent/repair/notes.ts'
 import { watchManifestCopies } from '../../../agent/static-pod.ts'
@@ -85,7 +85,7 @@ export async function runResident(): Promise<void> {
   if (!existsSync(cniConfigFile) || !(await isActive('kubelet'))) await closePodNetwork(context)
   if (hasPodNetwork) void repeat('settings of the kernel', 5_000, prepareKernelForPods)
   if (hasPodNetwork) void routeServices(context)
-  keepServiceRules()
+  keepRules(context)
   if (hasPodNetwork || settings.hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
   void keepRegistered(
     context,
