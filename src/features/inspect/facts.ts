@@ -91,6 +91,8 @@ export interface Callee {
   service?: string
   /** Its ready endpoints: the name of a node, or else an address or a host. */
   endpoints: { node?: string | undefined; host: string }[]
+  /** Why an APIService is not available, in the aggregator's words. */
+  whyDown?: string | undefined
 }
 
 export interface Budget {

@@ -1,6 +1,12 @@
 import { inBatches } from '../../base/batches.ts'
 import { endpointSlicesPath, webhookPaths } from '../../kube/api/admission.ts'
-import type { ApiService, EndpointSlice, Service, WebhookConfiguration } from '../../kube/api/objects.ts'
+import {
+  type ApiService,
+  condition,
+  type EndpointSlice,
+  type Service,
+  type WebhookConfiguration,
+} from '../../kube/api/objects.ts'
 import { type Callee, hostOf } from './facts.ts'
 import type { Source } from './source.ts'
 
@@ -12,6 +18,7 @@ export interface Call {
   host?: string
   /** PEM. */
   authority: string
+  whyDown?: string | undefined
 }
 
 const requestsAtOnce = 8
@@ -35,8 +42,10 @@ export async function listWebhooks(source: Source): Promise<Call[]> {
 
 export async function listAggregatedApis(source: Source): Promise<Call[]> {
   const calls: Call[] = []
-  await source.each<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices', ({ metadata, spec }) => {
+  await source.each<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices', (one) => {
+    const { metadata, spec } = one
     if (!spec?.service) return
+    const available = condition(one, 'Available')
     const { namespace = '', name = '' } = spec.service
     const authority = decoded(spec.caBundle)
     calls.push({
@@ -44,6 +53,7 @@ export async function listAggregatedApis(source: Source): Promise<Call[]> {
       name: metadata?.name ?? '',
       service: { namespace, name },
       authority,
+      whyDown: available?.status === 'False' ? `${available.reason}: ${available.message}` : undefined,
     })
   })
   return calls
@@ -59,7 +69,8 @@ export function readCallees(source: Source, calls: readonly Call[]): Promise<Cal
     const names = [...new Set(some.map(({ name }) => name))]
     if (!service) return { kind, names, endpoints: [{ host }] }
     const endpoints = await readEndpoints(source, service)
-    return { kind, names, service: `${service.namespace}/${service.name}`, endpoints }
+    const whyDown = some.find((call) => call.whyDown)?.whyDown
+    return { kind, names, service: `${service.namespace}/${service.name}`, endpoints, whyDown }
   })
 }
 

@@ -99,12 +99,15 @@ function calleeDependency(callee: Callee, { layout, assumed }: Known): Dependenc
 /** Those that are down already. No loss makes that worse, so they do not change a verdict. Pure. */
 export const calleeFindings = ({ facts }: Known): Finding[] =>
   facts.callees
-    .filter(({ endpoints }) => endpoints.length === 0)
+    .filter(({ endpoints, whyDown }) => endpoints.length === 0 || whyDown)
     .map((callee) =>
       finding('failure', {
         check: checkOf(callee),
         title: `${subjectOf(callee)} is down now`,
-        evidence: [`The Service ${callee.service} has no ready endpoint`, effects[callee.kind]],
+        evidence: [
+          callee.whyDown ?? `The Service ${callee.service} has no ready endpoint`,
+          effects[callee.kind],
+        ],
         remedy: `Repair its pods, or delete the ${callee.kind === 'webhook' ? "webhook's configuration" : 'APIService'} if it is left over.`,
       }),
     )

@@ -35,7 +35,7 @@ export interface Described {
   kubeVip?: string[]
   /** `on` has nodes or addresses. */
   webhooks?: { name: string; on?: string[]; url?: string; externalName?: string; fields?: object }[]
-  aggregated?: { name: string; on: string[] }[]
+  aggregated?: { name: string; on: string[]; down?: string }[]
   /** By name: expected, healthy and desired pods. */
   budgets?: Record<string, [number, number, number]>
   metrics?: string[]
@@ -299,9 +299,19 @@ function addServices({ described, objects }: Cluster) {
   objects[`${admission}/mutatingwebhookconfigurations`] = []
   objects['/apis/apiregistration.k8s.io/v1/apiservices'] = [
     { metadata: { name: 'v1.apps' }, spec: {} },
-    ...aggregated.map(({ name, on }) => ({
+    ...aggregated.map(({ name, on, down }) => ({
       metadata: { name: `v1.${name}` },
       spec: { service: service(name, on) },
+      status: {
+        conditions: [
+          {
+            type: 'Available',
+            status: down ? 'False' : 'True',
+            reason: 'FailedDiscoveryCheck',
+            message: down,
+          },
+        ],
+      },
     })),
   ]
 }
