@@ -21,6 +21,8 @@ export interface Software<Target> {
   node(target: Target): Promise<{ sha256: string; path(): Promise<string> }>
   /** The one of etcd 3.6. */
   etcdutl(target: Target): Promise<string>
+  /** An archive with the image of the trial. */
+  busybox(target: Target): Promise<string>
   /** Folders with the programs and images of a version of Kubernetes. */
   assets(target: Target, kubernetesVersion: string): Promise<PortableAssets>
 }
@@ -55,6 +57,13 @@ export function remoteSoftware(where: Where): Software<Architecture> {
       return { path, sha256: await sha256OfFile(path) }
     }),
     node: async (arch) => ({ sha256: machineNode.sha256[arch], path: () => node(arch) }),
+    busybox: once(async (arch: Architecture) => {
+      const [{ obtain }, { busyboxArchive, busyboxRecipe }] = await Promise.all([
+        import('../assets/recipe.ts'),
+        import('../assets/busybox.ts'),
+      ])
+      return busyboxArchive((await obtain(busyboxRecipe(arch), await context())).dir)
+    }),
     etcdutl: once(async (arch: Architecture) => {
       const [{ obtain }, { etcdRecipe }] = await Promise.all([
         import('../assets/recipe.ts'),

@@ -9,11 +9,14 @@ import { declare } from '../operations/support.ts'
 test('the trial moves from node to node, stays at a fault, and only sweeps once it is turned off', async () => {
   const { api, world } = await standInApi()
   const { cluster } = declare()
+  let crashes = false
   const keeper = trialKeeper({
     api: async () => api,
     declared: async () => cluster,
-    run: ({ clusterDomain, from }) =>
-      runTrial(api, { clusterDomain, limits: patientLimits, choose: (nodes) => inTurn(nodes, from) }),
+    run: async ({ networking, from }) =>
+      crashes
+        ? Promise.reject(new Error('killed'))
+        : runTrial(api, { networking, limits: patientLimits, choose: (nodes) => inTurn(nodes, from) }),
   })
   async function afterFiveMinutes(): Promise<string | undefined> {
     for (let minute = 0; minute < 5; minute++) await keeper.tick()
@@ -26,6 +29,8 @@ test('the trial moves from node to node, stays at a fault, and only sweeps once 
   expect([await afterFiveMinutes(), await afterFiveMinutes()]).toEqual(['b failed', 'b failed'])
   world.statusOf = () => undefined
   expect([await afterFiveMinutes(), await afterFiveMinutes()]).toEqual(['b passed', 'c passed'])
+  crashes = true
+  expect(await afterFiveMinutes()).toBe('a failed')
 
   cluster.spec.periodicTrial = false
   await createNamespace(api)

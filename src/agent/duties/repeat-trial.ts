@@ -1,6 +1,7 @@
 import { messageOf } from '../../base/errors.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { Sample } from '../../kube/monitoring/exposition.ts'
+import { failure } from '../../kube/trial/findings.ts'
 import { sweep } from '../../kube/trial/namespaces.ts'
 import type { TrialResult } from '../../kube/trial/trial.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
@@ -9,6 +10,7 @@ import type { TrialQuestion } from '../tasks/trial.ts'
 
 export const trialTickMs = 60_000
 const ticksPerTrial = 5
+const ofNoNode = ['secrets', 'namespace']
 
 export interface TrialKeeper {
   /**
@@ -43,10 +45,11 @@ export function trialKeeper({ api, declared, run }: Means): TrialKeeper {
       samples = []
       return
     }
-    const { findings, nodes } = (await run({
-      clusterDomain: spec.networking.clusterDomain,
-      from,
-    })) as TrialResult
+    const { findings, nodes } = await run({ networking: spec.networking, from }).then(
+      (answer) => answer as TrialResult,
+      // The last result must not stand in for this one.
+      (error: unknown) => ({ findings: { pods: failure(messageOf(error)) }, nodes: [] }),
+    )
     const [node = from, next = node] = nodes
     const steps = Object.entries(findings)
     for (const [step, { result, reason }] of steps)
@@ -56,7 +59,7 @@ export function trialKeeper({ api, declared, run }: Means): TrialKeeper {
       ['holdfast_trial_timestamp_seconds', Math.floor(Date.now() / 1000)],
     ]
     // It stays with nodes that fail, so that the alert lasts as long as the fault.
-    from = steps.some(([, { result }]) => result === 'failed') ? node : next
+    from = steps.some(([step, { result }]) => result === 'failed' && !ofNoNode.includes(step)) ? node : next
   }
 
   return {

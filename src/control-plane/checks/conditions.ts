@@ -1,5 +1,5 @@
 import { type ApiService, condition, isTrue, type Namespace } from '../../kube/api/objects.ts'
-import { whyStuck } from '../../kube/trial/causes.ts'
+import { obstaclesOf, whyStuck } from '../../kube/trial/causes.ts'
 import { inBrief } from '../../kube/trial/findings.ts'
 import { unwellConditions } from '../../kube/trial/nodes.ts'
 import { type ApiCheck, type CheckOutcome, passed, warned } from './check.ts'
@@ -8,7 +8,7 @@ import { type ApiCheck, type CheckOutcome, passed, warned } from './check.ts'
 
 const mostNamed = 10
 /** Pods may take minutes to end. */
-const stuckAfterMs = 5 * 60_000
+const stuckAfterMs = { withPods: 5 * 60_000, withoutPods: 30_000 }
 
 function warnOf(problems: readonly string[], summary: string): CheckOutcome {
   if (problems.length === 0) return passed(summary)
@@ -46,13 +46,17 @@ export const apiServices: ApiCheck = {
   },
 }
 
+function isStuck(namespace: Namespace): boolean {
+  const hasPods = obstaclesOf(namespace).some(({ message = '' }) => /\bpods\. has/.test(message))
+  const ageMs = Date.now() - Date.parse(namespace.metadata?.deletionTimestamp ?? '')
+  return ageMs > stuckAfterMs[hasPods ? 'withPods' : 'withoutPods']
+}
+
 export const noStuckNamespaces: ApiCheck = {
   name: 'namespaces',
   title: 'No namespace is stuck',
   async run(context) {
-    const stuck = (await context.objects<Namespace>('/api/v1/namespaces')).filter(
-      ({ metadata }) => Date.now() - Date.parse(metadata?.deletionTimestamp ?? '') > stuckAfterMs,
-    )
+    const stuck = (await context.objects<Namespace>('/api/v1/namespaces')).filter(isStuck)
     return warnOf(stuck.map(whyStuck), 'none')
   },
 }

@@ -166,6 +166,9 @@ export function unproven(roll: Roll, health: Health, next: readonly PlanStep[] |
     .map(({ id }) => id)
 }
 
+export const drainsWorker = (next: readonly PlanStep[] | 'end'): boolean =>
+  next !== 'end' && replacements(next).some(({ role }) => role === 'node')
+
 const hasOldProblem = (roll: Roll, health: Health): boolean =>
   roll.groups.some((group) => health.shortGroups.includes(group)) ||
   brokenMachines(health).some((id) => roll.broken.includes(id))

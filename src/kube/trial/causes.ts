@@ -17,6 +17,8 @@ export interface PodFinding extends Finding {
   isPending?: true
   /** The node lacks this image, or the image lacks BusyBox. */
   needsOtherImage?: true
+  /** The node has no room for it. */
+  isFull?: true
 }
 
 const words = (cause: { reason?: string; message?: string }): string =>
@@ -24,9 +26,15 @@ const words = (cause: { reason?: string; message?: string }): string =>
 
 const pending = (reason: string): PodFinding => ({ ...failure(reason), isPending: true })
 
-/** The node is full or was just cordoned, or a policy keeps the pod away from it. */
-const isNoFault =
-  /Too many pods|Insufficient |were unschedulable|didn't match Pod's node affinity|^(OutOf|NodeAffinity|SchedulingGated)/
+const isFull = /Too many pods|Insufficient |^OutOf/
+/** The node was just cordoned, or a policy keeps the pod away from it. */
+const isKeptAway = /were unschedulable|didn't match Pod's node affinity|^(NodeAffinity|SchedulingGated)/
+
+/** Undefined if the cause is a fault. */
+function excused(why: string, reason: string): PodFinding | undefined {
+  if (isFull.test(why)) return { ...warning(reason), isFull: true }
+  return isKeptAway.test(why) ? warning(reason) : undefined
+}
 
 /** @param events those of this pod */
 export function judgePod(pod: Pod | undefined, events: readonly KubeEvent[] = []): PodFinding {
@@ -36,11 +44,13 @@ export function judgePod(pod: Pod | undefined, events: readonly KubeEvent[] = []
     const scheduled = condition(pod, 'PodScheduled')
     if (!scheduled) return pending('no scheduler has looked at the pod. See `holdfast component status`')
     const why = words(scheduled)
-    return (isNoFault.test(why) ? warning : pending)(`the pod is not scheduled: ${why}`)
+    const reason = `the pod is not scheduled: ${why}`
+    return excused(why, reason) ?? pending(reason)
   }
   if (status.phase === 'Failed' && status.reason) {
     const why = words(status)
-    return (isNoFault.test(why) ? warning : failure)(`kubelet refuses the pod: ${why}`)
+    const reason = `kubelet refuses the pod: ${why}`
+    return excused(why, reason) ?? failure(reason)
   }
   const { running, waiting, terminated } =
     status.containerStatuses?.find(({ name }) => name === 'trial')?.state ?? {}
@@ -51,9 +61,6 @@ export function judgePod(pod: Pod | undefined, events: readonly KubeEvent[] = []
     (state.includes(busybox) && /no such file|not found/.test(state))
   )
     return { ...warning(`there is no image to try: ${state}`), needsOtherImage: true }
-  // The trial never pulls, so only admission can have asked for that.
-  if (/^(ErrImagePull|ImagePullBackOff)/.test(state))
-    return warning(`a policy makes the pod pull its image: ${state}`)
   if (terminated) return failure(`the container ended with code ${terminated.exitCode}: ${state}`)
   const event = events.findLast(({ type }) => type === 'Warning')
   const why = waiting?.message || !event ? state : words(event)

@@ -1,10 +1,11 @@
 import { inBatches } from '../../base/batches.ts'
-import { messageOf } from '../../base/errors.ts'
 import { until } from '../../base/until.ts'
+import { isPlugin } from '../../spec/networking.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
 import { endpointSlicesPath } from '../api/admission.ts'
 import type { EndpointSlice, NetworkPolicy } from '../api/objects.ts'
 import { judgeLog, whyNoDns, whyNoService } from './causes.ts'
-import { type Finding, inBrief, ofNodes, pass, refusal, warning } from './findings.ts'
+import { type Finding, ofNodes, pass, refusal, warning } from './findings.ts'
 import { pathOf } from './namespaces.ts'
 import { targetsAnnotation, trialPolicy, trialPort } from './objects.ts'
 import { pollMs, requestsAtOnce, type Site, type Start } from './pods.ts'
@@ -23,8 +24,10 @@ interface Client {
   trouble?: Finding | undefined
 }
 
+export type Networking = Pick<ClusterSpec['spec']['networking'], 'kind' | 'clusterDomain'>
+
 interface Targets {
-  clusterDomain: string
+  networking: Networking
   /** The Service's address, or why there is none. */
   service: string | Finding
   timeoutMs: number
@@ -40,7 +43,7 @@ const policiesOf = (namespace: string): string =>
   `/apis/networking.k8s.io/v1/namespaces/${namespace}/networkpolicies`
 
 const urlOf = (address: string): string =>
-  `http://${address.includes(':') ? `[${address}]` : address}:${trialPort}/name`
+  `http://${address.includes(':') ? `[${address}]` : address}:${trialPort}/payload`
 
 /** Lets each pod resolve a name, and call the Service and the pod of the next node. */
 export async function tryConnections(
@@ -48,7 +51,7 @@ export async function tryConnections(
   servers: readonly Start[],
   targets: Targets,
 ): Promise<Connections> {
-  const { service, clusterDomain } = targets
+  const { service, networking } = targets
   const namespace = site.namespace.metadata?.name ?? ''
   const clients = servers.map(({ node, pod }, index): Client => {
     const next = servers[(index + 1) % servers.length]
@@ -58,8 +61,8 @@ export async function tryConnections(
   // A new name also shows that DNS follows the API.
   const [name, address] =
     typeof service === 'string' ? [`trial.${namespace}`, service] : ['kubernetes.default', '127.0.0.1']
-  const fullName = `${name}.svc.${clusterDomain}`
-  const policy = await follow(site, clients, `${fullName} ${urlOf(address)}`, targets.timeoutMs)
+  const fullName = `${name}.svc.${networking.clusterDomain}`
+  const policy = await follow(site, clients, `${fullName} ${urlOf(address)}`, targets)
 
   const judge = (step: Step, what: (client: Client) => string, summary: string): Finding => {
     const found = clients.map((client): [string, Finding] => {
@@ -110,7 +113,7 @@ async function follow(
   { api, namespace, signal }: Site,
   clients: readonly Client[],
   common: string,
-  timeoutMs: number,
+  { networking, timeoutMs }: Targets,
 ): Promise<Finding | undefined> {
   const policies = policiesOf(namespace.metadata?.name ?? '')
   const beganMs = performance.now()
@@ -131,18 +134,24 @@ async function follow(
     }
     try {
       client.log = await api.rawGet(`${client.path}/log?container=trial`)
+      client.trouble = undefined
     } catch (error) {
-      client.trouble = warning(`the pod's log cannot be read: ${inBrief(messageOf(error))}`)
+      client.trouble = refusal("reading the pod's log", error)
     }
   }
 
   async function allow(): Promise<Finding | undefined> {
+    const hasPolicies = await api.list(policies).then(
+      ({ items }) => items.length > 0,
+      () => false,
+    )
+    // Other pod networks also have rules for the whole cluster, which a NetworkPolicy may lift.
+    if (!hasPolicies && !isPlugin(networking.kind)) return undefined
     try {
       await api.create(policies, trialPolicy)
       return undefined
     } catch (error) {
-      const present = await api.list(policies).catch(() => undefined)
-      return present?.items.length ? refusal('a NetworkPolicy that allows it', error) : undefined
+      return hasPolicies ? refusal('a NetworkPolicy that allows it', error) : undefined
     }
   }
 

@@ -1,5 +1,6 @@
 import { busyboxImage, sandboxImage } from '../../base/constants.ts'
 import { condition, isReady, type Node, type Taint } from '../api/objects.ts'
+import { inBrief } from './findings.ts'
 
 /** Which nodes the trial uses, and with which image. Pure. */
 
@@ -59,6 +60,8 @@ function whyLeftOut(node: Node): string | undefined {
   return (node.metadata?.labels?.['kubernetes.io/os'] ?? 'linux') === 'linux' ? undefined : 'not Linux'
 }
 
+const cordonTaint = 'node.kubernetes.io/unschedulable'
+
 const kindLabels = [
   'holdfast.dev/group',
   'topology.kubernetes.io/zone',
@@ -100,4 +103,16 @@ export function whyNoRoom(nodes: readonly TrialNode[]): string | undefined {
   const reasons = nodes.map(({ leftOut, taints }) => leftOut ?? (taints[0] && `tainted ${taints[0].key}`))
   if (reasons.includes(undefined)) return undefined
   return `no node takes a pod without tolerations: they are ${[...new Set(reasons)].join(', or ')}`
+}
+
+/**
+ * Whether the nodes that are meant for ordinary pods are all cordoned or full. Unlike a taint, that is no lasting choice.
+ * @param full the nodes that had no room for the trial's pod
+ */
+export function whyUnschedulable(nodes: readonly TrialNode[], full: readonly string[]): string | undefined {
+  const ordinary = nodes.filter(({ taints }) => taints.every(({ key }) => key === cordonTaint))
+  const isBlocked = ({ name, leftOut }: TrialNode): boolean => leftOut === 'cordoned' || full.includes(name)
+  if (ordinary.length === 0 || !ordinary.every(isBlocked)) return undefined
+  const reasons = ordinary.map(({ name, leftOut }) => `${name} is ${leftOut ?? 'full'}`)
+  return inBrief(`no node takes a pod without tolerations: ${reasons.join(', ')}`)
 }

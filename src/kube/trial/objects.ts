@@ -11,33 +11,60 @@ export const trialPort = 8080
 export const busybox = '/bin/busybox'
 /** A pod's annotation with a name to resolve and two URLs. It is set once all pods have their addresses. */
 export const targetsAnnotation = 'holdfast.dev/targets'
+/** The pods serve it. It fills several packets, which a wrong MTU would drop. */
+const payload = { annotation: 'holdfast.dev/payload', text: 'x'.repeat(4096) }
 
-/** Serves its name, and repeats each step until it passes. Whoever reads its log decides how long to wait. */
+/**
+ * Serves the payload, and repeats each step until it passes. Whoever reads its log decides how long to wait. Each lookup
+ * goes to any one of the DNS servers, so eight in a row have to work.
+ */
 const script = `set -f; trap exit TERM; b=${busybox}
 $b httpd -p ${trialPort} -h /trial || exit
 until [ -s /trial/targets ]; do $b sleep 0.1; done
 read -r name service peer rest </trial/targets
 try() {
-  step=$1; shift
-  until said=\`$b timeout 2 $b "$@" 2>&1\`; do echo $step failed $said; $b sleep 0.3; done
+  step=$1; times=$2; shift 2; left=$times
+  while [ $left -gt 0 ]; do
+    if said=\`$b timeout 2 $b "$@" 2>&1\`; then left=$((left - 1)); continue; fi
+    echo $step failed $said; left=$times; $b sleep 0.3
+  done
   echo $step passed
 }
-try dns nslookup -type=a $name &
-try service wget -qO- -Y off $service &
-try network wget -qO- -Y off $peer &
+try dns 8 nslookup -type=a $name &
+try service 1 wget -qO /dev/null -Y off $service &
+try network 1 wget -qO /dev/null -Y off $peer &
 $b sleep ${lifetimeSeconds} & wait`
 
 export interface PodOptions {
   name: string
   namespace: KubeObject
+  priorityClass?: string | undefined
   node: TrialNode
   image: TrialImage
   /** Goes straight to the node's kubelet. */
   skipsScheduler: boolean
 }
 
+const ownedBy = ({ metadata }: KubeObject): object[] => [
+  { apiVersion: 'v1', kind: 'Namespace', name: metadata?.name, uid: metadata?.uid, controller: true },
+]
+
+/** On a full node, a pod with the default priority could preempt an application. The class goes with the namespace. */
+export const trialPriorityClass = (namespace: KubeObject): object => ({
+  metadata: { name: namespace.metadata?.name, ownerReferences: ownedBy(namespace) },
+  value: 0,
+  preemptionPolicy: 'Never',
+})
+
 /** It meets the Pod Security level `restricted`, and has the requests and limits that quotas ask for. */
-export function trialPod({ name, namespace, node, image, skipsScheduler }: PodOptions): object {
+export function trialPod({
+  name,
+  namespace,
+  priorityClass,
+  node,
+  image,
+  skipsScheduler,
+}: PodOptions): object {
   const onNode = { matchFields: [{ key: 'metadata.name', operator: 'In', values: [node.name] }] }
   const required = { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [onNode] } }
   const container = {
@@ -55,20 +82,21 @@ export function trialPod({ name, namespace, node, image, skipsScheduler }: PodOp
     volumeMounts: [{ name: 'trial', mountPath: '/trial' }],
   }
   const items = [
-    { path: 'name', fieldRef: { fieldPath: 'metadata.name' } },
+    { path: 'payload', fieldRef: { fieldPath: `metadata.annotations['${payload.annotation}']` } },
     { path: 'targets', fieldRef: { fieldPath: `metadata.annotations['${targetsAnnotation}']` } },
   ]
-  const { name: owner, uid } = namespace.metadata ?? {}
   return {
     metadata: {
       name,
       labels: { [trialLabel]: image.hasBusybox ? 'server' : 'idle' },
+      annotations: { [payload.annotation]: payload.text },
       // `kubectl drain` refuses to evict a pod that has no controller.
-      ownerReferences: [{ apiVersion: 'v1', kind: 'Namespace', name: owner, uid, controller: true }],
+      ownerReferences: ownedBy(namespace),
     },
     spec: {
       ...(skipsScheduler ? { nodeName: node.name } : { affinity: { nodeAffinity: required } }),
       tolerations: node.taints.map(({ key, effect }) => ({ key, effect, operator: 'Exists' })),
+      priorityClassName: priorityClass,
       restartPolicy: 'Never',
       activeDeadlineSeconds: lifetimeSeconds,
       // Otherwise a pod on a dead node would keep the namespace.

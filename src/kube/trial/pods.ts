@@ -4,7 +4,7 @@ import { until } from '../../base/until.ts'
 import type { KubeApi } from '../api/api.ts'
 import type { KubeEvent, Namespace, Pod } from '../api/objects.ts'
 import { judgePod, type PodFinding } from './causes.ts'
-import { failure, inBrief, refusal } from './findings.ts'
+import { failure, inBrief, refusal, warning } from './findings.ts'
 import { pathOf } from './namespaces.ts'
 import type { TrialNode } from './nodes.ts'
 import { trialPod } from './objects.ts'
@@ -13,6 +13,8 @@ import { trialPod } from './objects.ts'
 export interface Site {
   api: KubeApi
   namespace: Namespace
+  /** Undefined if it could not be created. */
+  priorityClass?: string | undefined
   /** Ends every wait. */
   signal?: AbortSignal
 }
@@ -31,14 +33,14 @@ export interface Start {
 export const requestsAtOnce = 4
 export const pollMs = 200
 
-/** kube-controller-manager has yet to prepare the new namespace. */
-const isUnprepared = /error looking up service account|status unknown for quota/
+/** kube-controller-manager has yet to prepare the new namespace, or this apiserver has yet to see the class. */
+const isUnprepared = /error looking up service account|status unknown for quota|no PriorityClass with name/
 
 export const hasBusybox = ({ node, image }: Start): boolean => node.images[image]?.hasBusybox === true
 
 /** Starts a pod on each node, with the first of its images that works. */
 export async function startPods(
-  { api, namespace, signal }: Site,
+  { api, namespace, priorityClass, signal }: Site,
   nodes: readonly TrialNode[],
   { timeoutMs, skipsScheduler }: { timeoutMs: number; skipsScheduler: boolean },
 ): Promise<Start[]> {
@@ -53,11 +55,18 @@ export async function startPods(
     if (!image) return
     const name = `trial-${starts.indexOf(start)}-${start.image}`
     try {
-      start.pod = await api.create<Pod>(path, trialPod({ name, namespace, node, image, skipsScheduler }))
+      const pod = trialPod({ name, namespace, priorityClass, node, image, skipsScheduler })
+      // With `AlwaysPullImages`, a node would run whatever a registry has under that name.
+      const admitted = await api.create<Pod>(`${path}?dryRun=All`, pod)
+      const policy = admitted.spec?.containers.find((one) => one.name === 'trial')?.imagePullPolicy
+      if (policy === 'Never') start.pod = await api.create<Pod>(path, pod)
+      else start.finding = warning(`a policy would make the pod pull its image (imagePullPolicy: ${policy})`)
     } catch (error) {
-      start.finding = isUnprepared.test(messageOf(error))
+      const found = isUnprepared.test(messageOf(error))
         ? unborn(`kube-controller-manager has not prepared the namespace: ${inBrief(messageOf(error))}`)
         : refusal('creating a pod', error)
+      // Nodes with the same reason share one line.
+      start.finding = { ...found, reason: found.reason.replaceAll(name, 'trial') }
     }
   }
 

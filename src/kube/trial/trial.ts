@@ -1,10 +1,10 @@
 import type { KubeApi } from '../api/api.ts'
 import type { Node, Service } from '../api/objects.ts'
-import { type Connections, tryConnections } from './connections.ts'
-import { type Finding, ofNodes, pass, refusal, type TrialStep, warning } from './findings.ts'
+import { type Connections, type Networking, tryConnections } from './connections.ts'
+import { type Finding, failure, ofNodes, pass, refusal, type TrialStep, warning } from './findings.ts'
 import { createNamespace, deleteNamespace, pathOf, sweep } from './namespaces.ts'
-import { type TrialNode, trialNode, whyNoRoom } from './nodes.ts'
-import { trialService } from './objects.ts'
+import { type TrialNode, trialNode, whyNoRoom, whyUnschedulable } from './nodes.ts'
+import { trialPriorityClass, trialService } from './objects.ts'
 import { hasBusybox, type Site, type Start, startPods } from './pods.ts'
 
 export interface TrialLimits {
@@ -18,7 +18,7 @@ export const briefLimits: TrialLimits = { startMs: 17_000, connectMs: 8_000, del
 export const patientLimits: TrialLimits = { startMs: 45_000, connectMs: 15_000, deleteMs: 40_000 }
 
 export interface TrialOptions {
-  clusterDomain: string
+  networking: Networking
   /** Chooses among the nodes that can take a pod. */
   choose(nodes: readonly TrialNode[]): TrialNode[]
   /** Nodes that are known not to start pods, with the reason. */
@@ -37,6 +37,7 @@ export interface TrialResult {
 }
 
 const mostNamed = 5
+const priorityClasses = '/apis/scheduling.k8s.io/v1/priorityclasses'
 
 async function listNodes(api: KubeApi): Promise<TrialNode[]> {
   const nodes: TrialNode[] = []
@@ -81,23 +82,28 @@ export async function runTrial(api: KubeApi, options: TrialOptions): Promise<Tri
   return { findings: { ...findings, secrets, namespace: refused ?? namespace }, ...rest }
 }
 
+export interface NodeFinding extends Finding {
+  /** Otherwise no pod could be created, which says nothing about the node. */
+  hadPod: boolean
+}
+
 /**
  * Starts a pod on each of these nodes, without the scheduler.
- * @returns by node; `failed` only if the node is to blame. Nodes that are not Ready or are cordoned are missing.
+ * @returns by node. Nodes that are not Ready or are cordoned are missing.
  */
 export async function tryNodes(
   api: KubeApi,
   names: readonly string[],
   { limits, signal }: Pick<TrialOptions, 'limits' | 'signal'>,
-): Promise<Map<string, Finding>> {
+): Promise<Map<string, NodeFinding>> {
   const nodes = (await listNodes(api)).filter(({ name, leftOut }) => names.includes(name) && !leftOut)
   if (nodes.length === 0) return new Map()
   const site = await openSite(api, signal)
-  if ('result' in site) return new Map(nodes.map(({ name }) => [name, warning(site.reason)]))
+  if ('result' in site) return new Map(nodes.map(({ name }) => [name, { ...site, hadPod: false }]))
   try {
     const starts = await startPods(site, nodes, { timeoutMs: limits.startMs, skipsScheduler: true })
     return new Map(
-      starts.map((one) => [one.node.name, one.pod ? withConditions(one) : warning(one.finding.reason)]),
+      starts.map((one) => [one.node.name, { ...withConditions(one), hadPod: one.pod !== undefined }]),
     )
   } finally {
     await closeSite(site)
@@ -106,19 +112,28 @@ export async function tryNodes(
 
 async function openSite(api: KubeApi, signal: AbortSignal | undefined): Promise<Site | Finding> {
   try {
-    return (await sweep(api)) ?? { api, namespace: await createNamespace(api), signal }
+    const obstacle = await sweep(api)
+    if (obstacle) return obstacle
+    const namespace = await createNamespace(api)
+    const priorityClass = await api.create(priorityClasses, trialPriorityClass(namespace)).then(
+      ({ metadata }) => metadata?.name,
+      // If it is forbidden, the pods get the default priority.
+      () => undefined,
+    )
+    return { api, namespace, priorityClass, signal }
   } catch (error) {
     return refusal('creating a namespace', error)
   }
 }
 
 /** The pods end at once, and Kubernetes removes the rest. @returns why it will not */
-async function closeSite({ api, namespace }: Site): Promise<Finding | undefined> {
+async function closeSite({ api, namespace, priorityClass }: Site): Promise<Finding | undefined> {
   const refused = await api.delete(pathOf(namespace)).then(
     () => undefined,
     (error: unknown) => refusal('deleting a namespace', error),
   )
   await api.delete(`${pathOf(namespace)}/pods`).catch(() => {})
+  if (priorityClass) await api.delete(`${priorityClasses}/${priorityClass}`).catch(() => {})
   return refused
 }
 
@@ -127,7 +142,7 @@ const withConditions = ({ node: { unwell }, finding: { result, reason } }: Start
   reason: result === 'failed' && unwell.length > 0 ? `${reason} (the node has ${unwell.join(', ')})` : reason,
 })
 
-async function tryPods(site: Site, { clusterDomain, choose, leftOut, limits }: TrialOptions) {
+async function tryPods(site: Site, { networking, choose, leftOut, limits }: TrialOptions) {
   const { api, namespace } = site
   const all = (await listNodes(api)).map((node) => ({
     ...node,
@@ -149,7 +164,7 @@ async function tryPods(site: Site, { clusterDomain, choose, leftOut, limits }: T
   const lacking = `there is no image with BusyBox on ${withoutBusybox.join(', ')}`
   const connections =
     servers.length > 0
-      ? await tryConnections(site, servers, { clusterDomain, service, timeoutMs: limits.connectMs })
+      ? await tryConnections(site, servers, { networking, service, timeoutMs: limits.connectMs })
       : notTried(withoutBusybox.length > 0 ? lacking : 'no pod has started')
   const inPart = (finding: Finding): Finding =>
     finding.result === 'passed' && withoutBusybox.length > 0
@@ -167,6 +182,9 @@ async function tryPods(site: Site, { clusterDomain, choose, leftOut, limits }: T
 /** Also says which nodes took part. Pure. */
 function judgeStarts(all: readonly TrialNode[], starts: readonly Start[]): Finding {
   const noRoom = all.length === 0 ? 'there is no node' : whyNoRoom(all)
+  const full = starts.filter(({ finding }) => finding.isFull).map(({ node }) => node.name)
+  const blocked = whyUnschedulable(all, full)
+  if (blocked) return failure(blocked)
   if (starts.length === 0) return warning(`not tried: ${noRoom}`)
   const left = all.flatMap(({ name, leftOut }) => (leftOut ? [`${name} (${leftOut})`] : []))
   const usable = all.length - left.length

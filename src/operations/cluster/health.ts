@@ -12,6 +12,7 @@ import { type Health, whyNeeded } from '../../core/plan/health.ts'
 import {
   afterObservation,
   afterSteps,
+  drainsWorker,
   mayHeal,
   type Obstacle,
   obstacles,
@@ -19,7 +20,7 @@ import {
   unproven,
 } from '../../core/plan/roll.ts'
 import type { PlanStep } from '../../core/steps.ts'
-import { warning } from '../../kube/trial/findings.ts'
+import { failure } from '../../kube/trial/findings.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { withEtcdMembers } from './etcd.ts'
@@ -115,22 +116,27 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
     if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))
       await withEtcdMembers(cluster, (etcd) => etcd.disarmIfBelowQuota()).catch(() => {})
     const found = obstacles(roll, health, next)
-    return found.length > 0 ? found : startPodsOn(unproven(roll, health, next))
+    return found.length > 0 ? found : startPodsOn(unproven(roll, health, next), drainsWorker(next))
   }
 
-  /** Only a pod that its node does not start is an obstacle. Anything else says nothing about the machine. */
-  async function startPodsOn(machines: readonly string[]): Promise<Obstacle[]> {
+  /**
+   * If no pod can be created at all, as while a webhook is down, that says nothing about the machine. But the pods of a
+   * drained worker would not come back.
+   */
+  async function startPodsOn(machines: readonly string[], isBeforeDrain: boolean): Promise<Obstacle[]> {
     if (machines.length === 0) return []
     if (failedTrial && performance.now() - failedTrial.atMs < trialPauseMs) return failedTrial.obstacles
     const findings = await tryMachines(operation, cluster, machines).catch(
-      (error: unknown) => new Map(machines.map((id) => [id, warning(messageOf(error))])),
+      (error: unknown) =>
+        new Map(machines.map((id) => [id, { ...failure(messageOf(error)), hadPod: false }])),
     )
     throwIfStopped(operation, cluster.name)
     const found: Obstacle[] = []
-    for (const [id, { result, reason }] of findings) {
-      if (result === 'failed') found.push({ title: `Pods start on ${id}`, reason })
-      else roll = { ...roll, proven: [...roll.proven, id] }
-      if (result === 'warning')
+    for (const [id, { result, reason, hadPod }] of findings) {
+      if (result !== 'failed') roll = { ...roll, proven: [...roll.proven, id] }
+      if (result === 'failed' && (hadPod || isBeforeDrain))
+        found.push({ title: `Pods start on ${id}`, reason })
+      else if (result !== 'passed')
         warn(operation.report, `It is not known whether pods start on ${id}: ${reason}`)
     }
     failedTrial = found.length > 0 ? { atMs: performance.now(), obstacles: found } : undefined

@@ -1,4 +1,5 @@
 import { randomInt } from 'node:crypto'
+import type { Architecture } from '../../assets/architecture.ts'
 import { messageOf } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import type { CheckResult } from '../../control-plane/checks/check.ts'
@@ -11,7 +12,7 @@ import { undiscoveredIn } from '../../kube/trial/causes.ts'
 import type { Finding, TrialStep } from '../../kube/trial/findings.ts'
 import { failure, trialSteps, warning } from '../../kube/trial/findings.ts'
 import { sample } from '../../kube/trial/nodes.ts'
-import type { TrialOptions } from '../../kube/trial/trial.ts'
+import type { NodeFinding, TrialOptions } from '../../kube/trial/trial.ts'
 import { briefLimits, patientLimits, runTrial, tryNodes } from '../../kube/trial/trial.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster, Operation } from '../operation.ts'
@@ -41,19 +42,21 @@ export async function trialChecks(
   context: ApiContext,
   { isPatient }: { isPatient: boolean },
 ): Promise<CheckResult[]> {
-  if (!(await context.nodes().catch(() => undefined))) return []
+  const nodes = await context.nodes().catch(() => undefined)
+  if (!nodes) return []
   try {
     const offset = randomInt(2 ** 20)
     const options: TrialOptions = {
-      clusterDomain: cluster.declaration.cluster.spec.networking.clusterDomain,
-      choose: (nodes) => sample(nodes, mostNodes, offset),
+      networking: cluster.declaration.cluster.spec.networking,
+      choose: (usable) => sample(usable, mostNodes, offset),
       leftOut: await knownToBeDown(context),
       limits: isPatient ? patientLimits : briefLimits,
       signal: operation.stop,
     }
     const run = () => withAdminApi(cluster, (api) => runTrial(api, options), apiLimits)
     const first = await run()
-    const isEquipped = await loadBusybox(operation, cluster, first.withoutBusybox)
+    const lacking = nodes.filter(({ metadata }) => first.withoutBusybox.includes(metadata?.name ?? ''))
+    const isEquipped = await loadBusybox(operation, cluster, lacking)
     const { findings } = isEquipped ? await run() : first
     // Holdfast's own metrics-server starts late, or waits for a pod network. Its check knows whether that is a fault.
     const { reason } = findings.namespace
@@ -82,33 +85,39 @@ async function knownToBeDown(context: ApiContext): Promise<Map<string, string>> 
 
 /**
  * Holdfast's sandbox image has BusyBox, but the official one on existing hosts does not.
- * @returns whether these nodes have an image with it now
+ * @returns whether any of these nodes has an image with it now
  */
-async function loadBusybox(
-  operation: Operation,
-  cluster: Cluster,
-  nodes: readonly string[],
-): Promise<boolean> {
+async function loadBusybox(operation: Operation, cluster: Cluster, nodes: readonly Node[]): Promise<boolean> {
   const { home, report, stop } = operation
   if (nodes.length === 0 || stop.aborted) return false
-  try {
-    const [{ busyboxArchive, busyboxRecipe }, { assetContext }, { obtain }, { loadImage }] =
-      await Promise.all([
-        import('../../assets/busybox.ts'),
-        import('../../assets/resolve.ts'),
-        import('../../assets/recipe.ts'),
-        import('../machines/load-image.ts'),
-      ])
-    const context = await assetContext({ cache: home.cache, report, stop })
-    const listed = await withAdminApi(cluster, (api) => api.get<Node>(`/api/v1/nodes/${nodes[0]}`), apiLimits)
-    const recipe = busyboxRecipe(listed.status?.nodeInfo?.architecture === 'arm64' ? 'arm64' : 'amd64')
-    const path = busyboxArchive((await obtain(recipe, context)).dir)
-    await loadImage(operation, cluster, { source: path, path, isOwn: true, only: nodes })
-    return true
-  } catch (error) {
-    warn(report, `The trial's image cannot be loaded: ${messageOf(error)}`)
-    return false
+  let isLoaded = false
+  const [{ remoteSoftware }, { loadImage }] = await Promise.all([
+    import('../../clouds/software.ts'),
+    import('../machines/load-image.ts'),
+  ])
+  const software = remoteSoftware({ cache: home.cache, report, stop })
+  const byArchitecture = Map.groupBy(
+    nodes,
+    ({ status }): Architecture => (status?.nodeInfo?.architecture === 'arm64' ? 'arm64' : 'amd64'),
+  )
+  for (const [architecture, some] of byArchitecture) {
+    try {
+      const path = await software.busybox(architecture)
+      const only = some.map(({ metadata }) => metadata?.name ?? '')
+      await loadImage(operation, cluster, {
+        source: path,
+        path,
+        isOwn: true,
+        only,
+        onImported: () => {
+          isLoaded = true
+        },
+      })
+    } catch (error) {
+      warn(report, `The trial's image cannot be loaded: ${messageOf(error)}`)
+    }
   }
+  return isLoaded
 }
 
 /** By node, whether a pod starts there. See `tryNodes`. */
@@ -116,7 +125,7 @@ export const tryMachines = (
   operation: Operation,
   cluster: Cluster,
   machines: readonly string[],
-): Promise<Map<string, Finding>> =>
+): Promise<Map<string, NodeFinding>> =>
   withAdminApi(
     cluster,
     (api) => tryNodes(api, machines, { limits: patientLimits, signal: operation.stop }),

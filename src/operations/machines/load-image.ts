@@ -1,18 +1,16 @@
 import { copyFile, link, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { pinnedImage } from '../../base/constants.ts'
 import { sha256Of } from '../../base/digest.ts'
 import { HoldfastError, ignoreErrno } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
 import { sha256OfFile } from '../../base/exec/local.ts'
 import { identityOf, isRunning } from '../../base/exec/process.ts'
 import { syncPath } from '../../base/system/files.ts'
+import { importImages } from '../../clouds/import-image.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { clusterNotMade } from '../../state/declared.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { exportImage, fullImageName, isArchiveFile, reasonOf } from './image-archive.ts'
-
-const importTimeoutMs = 300_000
 
 interface ImageSource {
   /** As the user wrote it: an archive, or the name of an image that docker, podman or containerd has. */
@@ -63,11 +61,7 @@ export async function loadImage(
     for (let from = 0; from < some.length; from += atOnce) {
       const attempts = some.slice(from, from + atOnce).map(async ({ id }) => {
         const host = await cloud.host(id)
-        for (const image of await importInto(host, draft, source, name)) {
-          // It may be in no registry, so kubelet must not remove it when the disk gets full.
-          await host.run(['ctr', '--namespace', 'k8s.io', 'images', 'label', image, pinnedImage])
-          images.add(image)
-        }
+        for (const image of await importInto(host, draft, source, name)) images.add(image)
         importedBy.add(id)
         onImported?.(id)
       })
@@ -114,17 +108,8 @@ async function importInto(
   source: string,
   name: string | undefined,
 ): Promise<string[]> {
-  const remote = `/var/lib/containerd/holdfast-import-${basename(archive)}`
-  await host.upload(archive, remote)
-  const naming = name === undefined ? [] : ['--index-name', name]
   try {
-    const { stdout } = await host.run(
-      // Without --local, `ctr` shortens long names.
-      ['ctr', '--namespace', 'k8s.io', 'images', 'import', '--local', ...naming, remote],
-      { timeoutMs: importTimeoutMs },
-    )
-    const images = stdout.split('\n').flatMap((line) => /^unpacking (\S+)/.exec(line)?.[1] ?? [])
-    const named = images.filter((image) => !/^import-\d{4}-\d\d-\d\d[:@]/.test(image))
+    const named = await importImages(host, archive, name)
     if (named.length > 0) return named
   } catch (error) {
     throw new HoldfastError(
@@ -135,8 +120,6 @@ async function importInto(
         cause: error,
       },
     )
-  } finally {
-    await host.run(['rm', '-f', remote]).catch(() => {})
   }
   throw new HoldfastError('image-without-name', `${source} does not name its image`, {
     remedy: 'Add --tag with a name for it, such as --tag my-app:1.',

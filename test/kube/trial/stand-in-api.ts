@@ -30,6 +30,7 @@ export async function standInApi() {
     /** Everything that was ever created. */
     created: [],
     refuse: (_request: string): [number, string] | undefined => undefined,
+    admit: (_pod) => {},
     /** Undefined if the pod runs. */
     statusOf: (_pod): object | undefined => undefined,
     /** Why a step fails on a node. */
@@ -47,6 +48,7 @@ export async function standInApi() {
     const count = world.created.length + 1
     body.metadata.name ??= `${body.metadata.generateName}${count}`
     body.metadata.creationTimestamp = new Date(world.nowMs).toISOString()
+    if (path.endsWith('/pods')) world.admit(body)
     if (isDryRun) return body
     if (path.endsWith('/namespaces')) body.spec = { finalizers: ['kubernetes'] }
     if (path.endsWith('/services')) body.spec.clusterIP = '10.96.0.7'
@@ -71,7 +73,7 @@ export async function standInApi() {
   }
 
   const logOf = ({ metadata, spec }): string =>
-    (metadata.annotations ? ['dns', 'service', 'network'] : [])
+    (metadata.annotations['holdfast.dev/targets'] ? ['dns', 'service', 'network'] : [])
       .map((step) => [step, world.errorOf(step, spec.nodeName)])
       .map(([step, error]) => (error === undefined ? `${step} passed\n` : `${step} failed ${error}\n`))
       .join('')

@@ -7,8 +7,9 @@ import { podWith, readyNode, standInApi } from './stand-in-api.ts'
 /** For tests that wait until the time is over. */
 const shortMs = 500
 const limits = { startMs: 20_000, connectMs: 20_000, deleteMs: 20_000 }
+const networking = { kind: 'vxlan', clusterDomain: 'cluster.local' } as const
 const run = (api: KubeApi, options: Partial<TrialOptions> = {}) =>
-  runTrial(api, { clusterDomain: 'cluster.local', choose: (nodes) => [...nodes], limits, ...options })
+  runTrial(api, { networking, choose: (nodes) => [...nodes], limits, ...options })
 const notPassed = ({ findings }: TrialResult) =>
   Object.fromEntries(
     Object.entries(findings).flatMap(([step, { result, reason }]) =>
@@ -114,11 +115,79 @@ test('failing connections name their nodes, and the policy in front of DNS', asy
   })
 })
 
-test('the trial lifts a default-deny policy for its own pods', async () => {
+test("the trial lifts a default-deny rule of the user's pod network, and adds no needless policy to Holdfast's", async () => {
   const { api, world } = await standInApi()
   world.errorOf = () => (world.created.some(({ path }) => path.endsWith('/networkpolicies')) ? undefined : '')
 
-  expect(notPassed(await run(api, { limits: { ...limits, connectMs: 2_000 } }))).toEqual({})
+  const builtIn = await run(api, { limits: { ...limits, connectMs: shortMs } })
+  const own = await run(api, {
+    limits: { ...limits, connectMs: 4_000 },
+    networking: { ...networking, kind: 'cni' },
+  })
+
+  expect(Object.keys(notPassed(builtIn))).toEqual(['dns', 'service', 'network'])
+  expect(notPassed(own)).toEqual({})
+})
+
+test('it fails if every worker is cordoned or full, and only warns if one has room or all are tainted', async () => {
+  const { api, world } = await standInApi()
+  const master = readyNode('m', {
+    taints: [{ key: 'node-role.kubernetes.io/control-plane', effect: 'NoSchedule' }],
+  })
+  const cordoned = readyNode('a', {
+    unschedulable: true,
+    taints: [{ key: 'node.kubernetes.io/unschedulable' }],
+  })
+  world.statusOf = ({ spec }) =>
+    spec.nodeName === 'b' ? { phase: 'Failed', reason: 'OutOfpods' } : undefined
+  const podsWith = async (...nodes) => {
+    world.nodes = nodes
+    return notPassed(await run(api)).pods
+  }
+
+  expect(await podsWith(master, cordoned, readyNode('b'))).toMatch(/^failed: .*a is cordoned, b is full$/)
+  expect(await podsWith(master, readyNode('b'), readyNode('c'))).toMatch(/^warning: on b: .*OutOfpods/)
+  expect(await podsWith(master)).toMatch(/^warning: .*tainted/)
+})
+
+test('its pods preempt nothing', async () => {
+  const { api, world } = await standInApi()
+
+  await run(api)
+
+  const { body } = world.created.find(({ path }) => path.endsWith('/priorityclasses'))
+  expect(body.preemptionPolicy).toBe('Never')
+  expect(podsOf(world).map(({ spec }) => spec.priorityClassName)).toEqual(Array(3).fill(body.metadata.name))
+})
+
+test('no pod is created if admission would make it pull', async () => {
+  const { api, world } = await standInApi()
+  world.admit = ({ spec }) => Object.assign(spec.containers[0], { imagePullPolicy: 'Always' })
+
+  expect(notPassed(await run(api)).pods).toMatch(/^warning: .*pull its image/)
+  expect(podsOf(world)).toEqual([])
+})
+
+test.each([
+  [403, 'warning'],
+  [500, 'failed'],
+])('logs that cannot be read, with the status %i: %s', async (status, result) => {
+  const { api, world } = await standInApi()
+  world.refuse = (request) => (request.endsWith('/log') ? [status, 'no way to kubelet'] : undefined)
+
+  const { findings } = await run(api, { limits: { ...limits, connectMs: shortMs } })
+
+  expect(findings.dns).toEqual({ result, reason: saying(/no way to kubelet/) })
+})
+
+test('a webhook that is down is a failure, but not of the node', async () => {
+  const { api, world } = await standInApi()
+  world.refuse = (request) =>
+    /^POST .*pods$/.test(request) ? [500, 'failed calling webhook "policy.example.com": timeout'] : undefined
+
+  expect([...(await tryNodes(api, ['a'], { limits })).values()]).toMatchObject([
+    { result: 'failed', hadPod: false },
+  ])
 })
 
 test.each(['namespaces', 'pods', 'services', 'secrets'])(

@@ -92,6 +92,7 @@ export const softwareOfHosts = (software: Software<Architecture>): Software<Host
   haproxy: async (host) => software.haproxy(await architectureOf(host)),
   gateway: async (host) => software.gateway(await architectureOf(host)),
   node: async (host) => software.node(await architectureOf(host)),
+  busybox: async (host) => software.busybox(await architectureOf(host)),
   etcdutl: async (host) => software.etcdutl(await architectureOf(host)),
   programs: async (host, version) => software.programs(await architectureOf(host), version),
   assets: async (host, version) => software.assets(await architectureOf(host), version),

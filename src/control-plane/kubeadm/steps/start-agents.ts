@@ -5,8 +5,10 @@ import { agentFiles } from '../../../agent/tasks/protocol.ts'
 import { inBatches } from '../../../base/batches.ts'
 import { HoldfastError } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
+import { importImages } from '../../../clouds/import-image.ts'
 import { agentService } from '../../../clouds/machine-services.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
+import { reservedPortsTable } from '../../../kube/network/reserved-ports.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import { desiredAgentSettings, settingsFor } from '../agent-settings.ts'
 import { hostsAtOnce } from '../connect/access.ts'
@@ -83,6 +85,11 @@ export async function startAgents(context: StepContext, names: readonly string[]
       await routeApi(context, { node, host }, observed, { ...node, address: node.endpointAddress })
     if (node.isGuarded) await agents.run(host, 'guard-etcd')
     if (settings.role === 'master') await provideEtcdutl(context, host)
+    // Without it the periodic trial only starts pods there. `validate` tries again, and then says why it fails.
+    await context
+      .busybox(host)
+      .then((archive) => importImages(host, archive))
+      .catch(() => {})
     await host.writeFile(unitFile(agentUnit), unit, { mode: 0o644 })
     // Stopped first: an agent with old settings must not look up to date if this is interrupted.
     await removeUnits(host, {
@@ -158,5 +165,6 @@ export async function removeAgent({ agents }: Pick<StepContext, 'agents'>, host:
       legacy.script,
     ],
   })
+  await host.run(['nft', `delete table ${reservedPortsTable}`]).catch(() => {})
   await host.run(['rmdir', '/opt/holdfast', '/etc/holdfast', stateFolder]).catch(() => {})
 }
