@@ -6,7 +6,11 @@ export const answers: Measurement = {
   title: 'Answers of the command line',
   async run(bench) {
     await bench.ensureCluster()
-    const commands = [['validate', 'cluster', bench.cluster], ['get', 'machines', bench.cluster], ['--help']]
+    const commands = [
+      ['validate', 'cluster', bench.cluster, '--quick'],
+      ['get', 'machines', bench.cluster],
+      ['--help'],
+    ]
     const figures = []
     for (const args of commands) {
       const values: number[] = []

@@ -85,10 +85,13 @@ export async function bringBack(bench: Bench, cluster: string): Promise<void> {
 }
 
 /** Seconds from creating a pod like those of the applications until it is ready. */
-export async function timePodStart(bench: Bench, member: string): Promise<number> {
+export async function timePodStart(
+  bench: Bench,
+  member: string,
+  spec: object = appObjects('timed').at(-1).spec.template.spec,
+): Promise<number> {
   const api = kubeApi(await readKubeconfig(join(bench.folder, 'kubeconfig'), `holdfast-${member}`))
   const pods = '/api/v1/namespaces/default/pods'
-  const { spec } = appObjects('timed').at(-1).spec.template
   try {
     const beganMs = nowMs()
     const { metadata } = await api.create<Pod>(pods, { metadata: { generateName: 'timed-' }, spec })

@@ -121,7 +121,7 @@ const strictChecks = ['workers-ready', 'healing']
 
 /** @throws Error with the checks that do not pass */
 export async function validate({ holdfast }: Bench): Promise<CommandRun & { checks: CheckResult[] }> {
-  const run = await holdfast(['validate', 'cluster', cluster, '--output=json'], { mayFail: true })
+  const run = await holdfast(['validate', 'cluster', cluster, '--quick', '--output=json'], { mayFail: true })
   const { checks }: { checks?: CheckResult[] } = JSON.parse(run.stdout || '{}')
   if (!checks) throw new Error(`\`validate\` ended with ${run.exitCode}: ${run.stdout}${run.stderr}`)
   const failed = checks.filter(({ name, ok, note }) => !ok || (note && strictChecks.includes(name)))

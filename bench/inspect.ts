@@ -12,7 +12,7 @@ const reported = [0, 3, 5]
 /** The two commands take turns, so that a busy host slows both. */
 export const inspect: Measurement = {
   name: 'inspect',
-  title: '`inspect` beside `validate`',
+  title: '`inspect` beside `validate --quick`',
   async run(bench) {
     await bench.ensureCluster()
     const [ours, theirs]: [number[], number[]] = [[], []]
@@ -20,11 +20,11 @@ export const inspect: Measurement = {
       const { exitCode, stderr, seconds } = await bench.holdfast(['inspect'], { mayFail: true })
       if (!reported.includes(exitCode)) throw new Error(`inspect ended with ${exitCode}: ${stderr}`)
       ours.push(seconds)
-      theirs.push((await bench.holdfast(['validate', 'cluster', bench.cluster])).seconds)
+      theirs.push((await bench.holdfast(['validate', 'cluster', bench.cluster, '--quick'])).seconds)
     }
     return [
       { name: '`holdfast inspect`', unit: 's', values: ours, judged: 'median' },
-      { name: '`holdfast validate cluster`', unit: 's', values: theirs, judged: 'median' },
+      { name: '`holdfast validate cluster --quick`', unit: 's', values: theirs, judged: 'median' },
       ratio('ratio of the medians', ours, theirs, 1),
     ]
   },

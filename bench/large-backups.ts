@@ -110,7 +110,7 @@ async function fill(bench: Bench, fromMb: number, toMb: number): Promise<void> {
 
 async function measure(bench: Bench): Promise<Sample> {
   const { cluster } = bench
-  await bench.holdfast(['validate', 'cluster', cluster, '--wait', '10m'], { timeoutMs })
+  await bench.holdfast(['validate', 'cluster', cluster, '--quick', '--wait', '10m'], { timeoutMs })
   const taking = bench.holdfast(['etcd', 'backup', 'now', cluster, '-o', 'json'], { timeoutMs })
   const [taken, peakMb] = await Promise.all([taking, peakMbOfAgents(taking)])
   const [main] = JSON.parse(taken.stdout) as [Backup]

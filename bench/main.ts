@@ -32,6 +32,7 @@ import {
   thisMachine,
   withResults,
 } from './table.ts'
+import { trial } from './trial.ts'
 import { upgrade } from './upgrade.ts'
 
 /** In this order, so that the idle cluster is measured before anything is killed. */
@@ -40,6 +41,7 @@ const measurements: readonly Measurement[] = [
   agent,
   answers,
   inspect,
+  trial,
   metrics,
   page,
   components,

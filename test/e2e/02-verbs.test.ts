@@ -154,7 +154,7 @@ describe.runIf(isSoak)('create and update, with a network of one’s own', () =>
     await mustRun(['update', 'cluster', own, '--yes'])
 
     const master = defined((await machinesOf('master', own))[0], 'master')
-    const validated = await mustRun(['validate', 'cluster', own, '--wait', '2m'])
+    const validated = await mustRun(['validate', 'cluster', own, '--quick', '--wait', '2m'])
     expect(validated).toContain('waiting for your pod network')
     await mustRun(['export', 'kubeconfig', own])
     const target = targetOf(own)

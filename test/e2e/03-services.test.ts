@@ -1,5 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
 import { call, ensure, get, targetOf } from './support/client.ts'
+import { askJson } from './support/holdfast.ts'
 import { inside, machinesOf } from './support/machines.ts'
 import { clusterName } from './support/place.ts'
 import { deployProbe, probes, servicesWork } from './support/probe.ts'
@@ -13,6 +14,15 @@ test('Services of pods on other machines are reached by their names, from master
   await deployProbe()
 
   await servicesWork()
+})
+
+test('every step of the trial passes', async () => {
+  const words = ['validate', 'cluster', clusterName, '--wait', '2m']
+  const { checks } = await askJson<{ checks: { name: string; note?: string }[] }>(words)
+
+  const steps = checks.filter(({ name }) => name.startsWith('trial-'))
+  expect(steps).toHaveLength(6)
+  expect(steps.filter(({ note }) => note)).toEqual([])
 })
 
 test('machines themselves reach Services, as an apiserver does that calls a webhook', async () => {

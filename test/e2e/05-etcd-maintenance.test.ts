@@ -67,7 +67,7 @@ soak('a disk of etcd is full: `validate` names it, writes go on, and its member 
   )
   try {
     await eventually('validate names the disk', 60_000, async () => {
-      const { out } = await holdfast(['validate', 'cluster', clusterName])
+      const { out } = await holdfast(['validate', 'cluster', clusterName, '--quick'])
       // df rounds up, and the member goes on writing.
       expect(out).toMatch(new RegExp(`etcd main: ${master.id} has only [0-5] MiB left on its disk`))
     })

@@ -185,7 +185,7 @@ END`,
     )
     try {
       await eventually('validate names it', 20_000, async () => {
-        const { out } = await holdfast(['validate', 'cluster', clusterName])
+        const { out } = await holdfast(['validate', 'cluster', clusterName, '--quick'])
         expect(out).toMatch(/etcd main.* answers, but serves no linearizable read/)
       })
       // On a busy host, one answer that times out makes the agent count its 30 s again.

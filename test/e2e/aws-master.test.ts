@@ -170,7 +170,7 @@ describe.skipIf(why)(`machines on AWS${why ? ` (${why})` : ''}`, () => {
     expect(
       await holdfast('load', 'image', join(bed.assets.imagesDir, 'pause.tar'), '--tag', 'mine:1'),
     ).toContain('mine:1')
-    expect(await holdfast('validate', 'cluster')).toContain('1 of 1 voters')
+    expect(await holdfast('validate', 'cluster', '--quick')).toContain('1 of 1 voters')
   })
 
   /** A pod on the worker that a budget keeps there, until the result is called. */

@@ -16,6 +16,7 @@ import {
   type Stored,
 } from './support/lived-in-application.ts'
 import { expectConformance } from './support/operator.ts'
+import { probeImage } from './support/probe.ts'
 import { restartHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
 
@@ -54,6 +55,10 @@ test('three masters are created over SSH, one of them on a host that has nothing
   )
   await holdfast('update', 'cluster', 'farm', '--yes')
 
+  for (const one of bed.hosts)
+    expect(await sh(one, 'PATH=$PATH:/opt/holdfast/bin ctr --namespace k8s.io images list -q')).toContain(
+      'holdfast.dev/busybox',
+    )
   expect(await holdfast('validate', 'cluster', 'farm', '--wait', '1m')).toContain('Cluster farm works')
   const ready = await holdfast('kubectl', '--name', 'farm', 'get', 'nodes', '--no-headers')
   expect(ready.match(/ Ready +control-plane /g)).toHaveLength(3)
@@ -110,6 +115,42 @@ test('an application gets storage, an address and metrics, and its NetworkPolicy
   await eventually('the port is closed', 20_000, () => expect(ask()).rejects.toThrow())
   await patch(target, policy, { spec: { ingress: [{ ports: [{ port: 8080 }] }] } })
   await eventually('the port is open', 20_000, ask)
+})
+
+test('the pods of CoreDNS are on two hosts, and every step of the trial passes', async () => {
+  const list = ['get', 'pods', '--namespace=kube-system', '--selector=k8s-app=kube-dns']
+  const hosts = await kubectl(...list, '--output=jsonpath={.items[*].spec.nodeName}')
+  expect(new Set(hosts.split(' ')).size).toBe(2)
+
+  const { checks } = JSON.parse(await holdfast('validate', 'cluster', 'farm', '--wait', '1m', '-o', 'json'))
+
+  const steps = checks.filter(({ name }) => name.startsWith('trial-'))
+  expect(steps.map(({ note, reason }) => note && reason)).toEqual(Array(6).fill(undefined))
+})
+
+test('a pod that asks for the ports of etcd does not get them, and is named', async () => {
+  const ports = [2379, 2380, 12379].map((hostPort) => ({ containerPort: 8080, hostPort }))
+  await ensure(target, '/api/v1/namespaces/default/pods', {
+    metadata: { name: 'store' },
+    spec: {
+      nodeName: 'host-b',
+      tolerations: [{ operator: 'Exists' }],
+      containers: [{ name: 'store', image: probeImage, imagePullPolicy: 'Never', ports }],
+    },
+  })
+  const reachesPod = (port: number) =>
+    fetch(`http://${host('b').address}:${port}/`, { signal: AbortSignal.timeout(3_000) }).then(
+      ({ ok }) => ok,
+      () => false,
+    )
+
+  await eventually('its other port works', 60_000, async () => expect(await reachesPod(12379)).toBe(true))
+
+  expect(await Promise.all([2379, 2380].map(reachesPod))).toEqual([false, false])
+  expect(await holdfast('validate', 'cluster', 'farm', '--quick')).toContain(
+    'default/store has hostPort 2379 on host-b',
+  )
+  await kubectl('delete', 'pod', 'store', '--now')
 })
 
 test('agents take backups and renew certificates by themselves', async () => {
@@ -194,7 +235,7 @@ test('the application answers after every host has restarted', async () => {
 
   await expectReporting(target)
   await eventually('it answers', 180_000, () => applicationAnswers(stored), 1_000)
-  await holdfast('validate', 'cluster', 'farm', '--wait', '3m')
+  await holdfast('validate', 'cluster', 'farm', '--quick', '--wait', '3m')
 })
 
 test('one of three masters is enough to recover, once the others are known to be gone', async () => {
@@ -208,7 +249,7 @@ test('one of three masters is enough to recover, once the others are known to be
   await holdfast('recover', 'farm', '--gone', 'host-b,host-c', '--yes')
 
   expect(await kubectl('get', 'configmaps', '-o', 'name')).toContain('last')
-  expect(await holdfast('validate', 'cluster', 'farm')).toContain('Cluster farm works')
+  expect(await holdfast('validate', 'cluster', 'farm', '--quick')).toContain('Cluster farm works')
 })
 
 test('after all hosts are lost, `restore` creates the cluster on new ones from another computer', async () => {
@@ -237,7 +278,7 @@ test('after all hosts are lost, `restore` creates the cluster on new ones from a
   await expectReporting(target)
   await loadProbe()
   await eventually('the claims are named', 60_000, async () =>
-    expect((await bed.start(['validate', 'cluster', 'farm'])).said).toMatch(
+    expect((await bed.start(['validate', 'cluster', 'farm', '--quick'])).said).toMatch(
       /the data of .*shop\/files-shop-0/,
     ),
   )

@@ -17,7 +17,7 @@ const bed = hostBed('abcde')
 const { host, address, start, run } = bed
 let old: Target
 
-const works = () => run(['validate', 'cluster', 'shop', '--wait', '3m'])
+const works = () => run(['validate', 'cluster', 'shop', '--quick', '--wait', '3m'])
 
 async function members(): Promise<string> {
   const found: { machine: string }[] = JSON.parse(await run(['etcd', 'status', 'shop', '-o', 'json']))
@@ -61,7 +61,7 @@ test("without its data, a master's etcd does not start, and joins again on reque
   await restartHost(bed.home, host('c'))
 
   await eventually('validate names it', 120_000, async () =>
-    expect((await start(['validate', 'cluster', 'shop'])).said).toContain('host-c lost its data'),
+    expect((await start(['validate', 'cluster', 'shop', '--quick'])).said).toContain('host-c lost its data'),
   )
   await sh(host('c'), '[ ! -e /var/lib/etcd/member ]')
 
@@ -132,7 +132,9 @@ test('a dead master is replaced by the host that the operator names', async () =
   const writer = await startWriter(old)
   await killMachine(bed.home, host('c').machine)
   await sleep(5_000)
-  expect((await start(['validate', 'cluster', 'shop'])).said).toContain('holdfast host replace host-c')
+  expect((await start(['validate', 'cluster', 'shop', '--quick'])).said).toContain(
+    'holdfast host replace host-c',
+  )
   for (const wrong of ['host-b', 'host-x'])
     expect(await start(['host', 'replace', 'host-c', wrong, '--yes'])).toMatchObject({ code: 2 })
 

@@ -115,7 +115,9 @@ test('one master becomes three, although the command is killed, and clients of t
     expect(changed.map(([name, what]) => `${name}: ${what}, now ${now.get(name)}`).join('\n')).toBe('')
   })
   expect(await checksumOfKeys(third)).toBe(keys)
-  expect(await run(['validate', 'cluster', 'shop'])).toContain('works')
+  expect(await run(['validate', 'cluster', 'shop', '--wait', '2m'])).toMatch(
+    /other nodes +yes[\s\S]*shop works/,
+  )
 })
 
 test('every master has the patches of the first, and reads its Secrets', async () => {
@@ -143,7 +145,7 @@ test('validate names a member that hangs; in the soak, watches through its apise
   await signal('STOP')
   const began = performance.now()
 
-  const { code, said } = await start(['validate', 'cluster', 'shop'])
+  const { code, said } = await start(['validate', 'cluster', 'shop', '--quick'])
 
   console.log(`validate took ${Math.round(performance.now() - began)} ms`)
   if (isSoak) {
@@ -201,7 +203,7 @@ soak('after every host has restarted, the old kubeconfig works and kubelets repo
 
   await expectReporting(old)
   await get(old, '/api/v1/namespaces/kept/secrets/kept')
-  await run(['validate', 'cluster', 'shop', '--wait', '3m'])
+  await run(['validate', 'cluster', 'shop', '--quick', '--wait', '3m'])
 })
 
 soak('components stop, also if kubelet restarts, but none that a quorum needs', async () => {

@@ -58,9 +58,9 @@ export async function sharedClusterIsStillLivedIn(): Promise<void> {
   if (stored) await stillLivedIn(stored)
 }
 
-/** All of Holdfast's own checks pass, now or soon. */
+/** All of Holdfast's quick checks pass, now or soon. */
 export async function mustBeWell(cluster = clusterName, wait = '3m'): Promise<void> {
-  const ran = await holdfast(['validate', 'cluster', cluster, '--wait', wait])
+  const ran = await holdfast(['validate', 'cluster', cluster, '--quick', '--wait', wait])
   if (ran.code === 0) return
   const others = cluster === clusterName ? '' : await lastWords(cluster)
   throw new Error(`${cluster} does not work (${ran.code}):\n${ran.out}${ran.err}${others}`)

@@ -58,7 +58,7 @@ test('a chart is installed, validated, upgraded and removed', async () => {
 
   expect(await update([{ ...chart, values: { image: 'holdfast.dev/missing:1' } }])).toEqual(['install-chart'])
   expect(await listed()).toBe('web')
-  const { code, out } = await holdfast(['validate', 'cluster', clusterName])
+  const { code, out } = await holdfast(['validate', 'cluster', clusterName, '--quick'])
   expect([code, out]).toEqual([3, expect.stringContaining('Deployment web')])
 
   expect(await update([{ ...chart, values: { image: probeImage } }])).toEqual(['upgrade-chart'])

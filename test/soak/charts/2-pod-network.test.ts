@@ -47,7 +47,7 @@ test("a new cluster gets a preset's chart while no node is Ready", async () => {
   const { steps } = await askJson<{ steps: { action: string }[] }>(['update', 'cluster', smallName, '--yes'])
   expect(steps.at(-1)?.action).toBe('install-chart')
   // Without its image, the network cannot start.
-  expect((await holdfast(['validate', 'cluster', smallName])).code).toBe(3)
+  expect((await holdfast(['validate', 'cluster', smallName, '--quick'])).code).toBe(3)
 
   await mustRun(['load', 'image', busyboxArchive(await folderOf(busyboxRecipe())), '--name', smallName])
   await mustRun(['up', smallName, '--wait', '3m'])

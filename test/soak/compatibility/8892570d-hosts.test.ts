@@ -27,7 +27,7 @@ beforeAll(async () => {
 const agents = () => Promise.all(bed.hosts.map((one) => sh(one, 'grep agentSha256 /etc/holdfast/host.json')))
 
 test('`update cluster` gives its hosts today’s agent without an outage, and the old release still reads it', async () => {
-  await run(['validate', 'cluster', 'shop', '--wait=2m'])
+  await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
   const before = await agents()
   const expectNoOutage = await watchForOutage(target)
 

@@ -38,7 +38,7 @@ describe('a cluster that a016404 created', () => {
   test('has a plan, and is valid with a warning about its backups', async () => {
     expect(await mustRun(['update', 'cluster', clusterName])).toContain('agent')
 
-    const { code, err } = await holdfast(['validate', 'cluster', clusterName, '--wait', '2m'])
+    const { code, err } = await holdfast(['validate', 'cluster', clusterName, '--quick', '--wait', '2m'])
 
     expect(code).toBe(0)
     expect(err).toContain('no backups')

@@ -24,7 +24,7 @@ beforeAll(async () => {
 }, installMs)
 
 test('`update cluster` gives its hosts the agent, in place of the timer for backups', async () => {
-  await run(['validate', 'cluster', 'shop'])
+  await run(['validate', 'cluster', 'shop', '--quick'])
   // The old script refuses a disk that is mostly full, as this host's may be.
   const backUp = 'mkdir -p "$1"; mount -t tmpfs tmpfs "$1"; systemctl start holdfast-backup.service'
   for (const one of bed.hosts) await sh(one, backUp, '/var/lib/holdfast/etcd-backups')

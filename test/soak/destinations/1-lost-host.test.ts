@@ -114,7 +114,7 @@ test('the host is lost: the bucket brings back an older backup, but not what was
   )
   expect((await call(revoked, 'GET', `${secrets}/treasure`)).status).toBe(403)
   await mustBeWell()
-  expect(await mustRun(['validate', 'cluster', clusterName])).toContain('shop/files-shop-0')
+  expect(await mustRun(['validate', 'cluster', clusterName, '--quick'])).toContain('shop/files-shop-0')
   const events = await call(target, 'GET', '/api/v1/namespaces/shop/events?fieldSelector=reason%3DDataLost')
   expect(events.body).toContain('files-shop-1')
   expect(await applicationAddress(target)).toBe(readState().stored?.address)
@@ -127,7 +127,7 @@ test('without the destination, `validate` fails and `backup now` changes nothing
   await server.stop()
 
   const [validated, taken] = [
-    await holdfast(['validate', 'cluster', clusterName]),
+    await holdfast(['validate', 'cluster', clusterName, '--quick']),
     await holdfast(['etcd', 'backup', 'now', clusterName]),
   ]
 

@@ -22,7 +22,7 @@ test('three masters and a spare share an address, and a drill is not run without
   )
   await bed.run(['create', '-f', file, '--accept-new-host-keys'])
   await bed.run(['update', 'cluster', 'farm', '--yes'])
-  await bed.run(['validate', 'cluster', 'farm', '--wait', '2m'])
+  await bed.run(['validate', 'cluster', 'farm', '--quick', '--wait', '2m'])
 
   const offers = JSON.parse(await bed.run(['drill', 'list', '-o', 'json']))
   const unasked = await bed.start(['drill', 'run', 'partition', '-o', 'json'])
@@ -53,7 +53,7 @@ async function passes(name: string) {
 const voters = () => Promise.any(bed.hosts.map(votersOf))
 const untilSpareIs = (name: string) =>
   eventually('it is the spare', 120_000, async () =>
-    expect(await bed.run(['validate', 'cluster', 'farm'])).toMatch(
+    expect(await bed.run(['validate', 'cluster', 'farm', '--quick'])).toMatch(
       new RegExp(`Hosts heal themselves +yes +spare: ${name}`),
     ),
   )

@@ -86,7 +86,7 @@ test('a single master gets the guard too', async () => {
   await run(convertTo('a'))
 
   expect(await etcdFlags('a')).toContain('--initial-cluster-state=existing')
-  await run(['validate', 'cluster', 'shop'])
+  await run(['validate', 'cluster', 'shop', '--quick'])
 })
 
 test('if its data vanishes while kubelet runs, the first master founds nothing and joins again', async () => {
@@ -97,9 +97,9 @@ test('if its data vanishes while kubelet runs, the first master founds nothing a
   await eventually('etcd refuses to start', 90_000, () =>
     sh(host('a'), 'grep -q "cannot fetch cluster info" /var/log/pods/kube-system_etcd*/etcd/*.log'),
   )
-  expect((await start(['validate', 'cluster', 'shop'])).said).toContain('host-a lost its data')
+  expect((await start(['validate', 'cluster', 'shop', '--quick'])).said).toContain('host-a lost its data')
   await run(['update', 'cluster', 'shop', '--yes'])
-  await run(['validate', 'cluster', 'shop', '--wait=2m'])
+  await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
 })
 
 test('a master stays while pods use its address or its files', async () => {

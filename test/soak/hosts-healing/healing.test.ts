@@ -32,7 +32,7 @@ const validated = (pattern: RegExp) =>
   eventually(
     'validate says so',
     90_000,
-    async () => expect((await start(['validate', 'cluster', 'farm'])).said).toMatch(pattern),
+    async () => expect((await start(['validate', 'cluster', 'farm', '--quick'])).said).toMatch(pattern),
     3_000,
   )
 
@@ -58,7 +58,7 @@ beforeAll(async () => {
 test('a new cluster has its spare ready, and nothing is left to do', async () => {
   await sleep(25_000)
 
-  expect(await run(['validate', 'cluster', 'farm', '--wait=2m'])).toMatch(
+  expect(await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])).toMatch(
     /Hosts heal themselves +yes +spare: host-d/,
   )
   expect(await plan()).toMatchObject({ steps: [] })
@@ -164,7 +164,7 @@ test('the master that returns becomes the spare, and keeps its old data', async 
 
   await sh(spare, 'test -e /var/lib/holdfast/etcd-2*/member/wal && test -e /etc/kubernetes/pki/ca.key')
   await untilMasters(through(spare), masters)
-  await run(['validate', 'cluster', 'farm', '--wait=2m'])
+  await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
   expect(await plan()).toMatchObject({ steps: [] })
 })
 
@@ -180,7 +180,7 @@ test('a member that lost its data joins again, and the spare stays one', async (
 
   await untilMasters(through(leader), masters)
   expect((await writer.stop()).lost).toEqual([])
-  await run(['validate', 'cluster', 'farm', '--wait=2m'])
+  await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
 })
 
 test('agents stay small', async () => {

@@ -27,7 +27,7 @@ beforeAll(async () => {
   )
   await run(['create', '-f', file, '--accept-new-host-keys'])
   await run(['update', 'cluster', 'farm', '--yes'])
-  await run(['validate', 'cluster', 'farm', '--wait=2m'])
+  await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
   target = {
     ...targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf')),
     server: `https://${host('a').address}:6443`,
@@ -62,13 +62,13 @@ test('validate names the webhook that keeps a deleted Node away; then both Nodes
     clientConfig: { url: 'https://127.0.0.1:9/' },
   }
   await ensure(target, webhooks, { metadata: { name: 'nodes' }, webhooks: [webhook] })
-  expect(await run(['validate', 'cluster', 'farm'])).toMatch(/No webhook.*nothing is refused/)
+  expect(await run(['validate', 'cluster', 'farm', '--quick'])).toMatch(/No webhook.*nothing is refused/)
   // The agents read their Nodes every five seconds.
   await sh(host('a'), 'sleep 6')
   const etcd = await sh(host('a'), 'pgrep -x etcd')
 
   await system('delete', 'node', 'host-b')
-  const { code, said } = await start(['validate', 'cluster', 'farm'])
+  const { code, said } = await start(['validate', 'cluster', 'farm', '--quick'])
   await remove(target, `${webhooks}/nodes`)
   await system('delete', 'node', 'host-a')
 
@@ -86,7 +86,7 @@ test('validate names the webhook that keeps a deleted Node away; then both Nodes
   expect(b.metadata.labels).toMatchObject({ 'example.com/rack': '7', 'kubernetes.io/hostname': 'host-b' })
   expect(b.spec.taints).toContainEqual({ key: 'team', value: 'shop', effect: 'PreferNoSchedule' })
   await sh(host('a'), 'sleep 15')
-  await run(['validate', 'cluster', 'farm', '--wait=2m'])
+  await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
   expect(await sh(host('a'), 'pgrep -x etcd')).toBe(etcd)
 })
 

@@ -112,7 +112,7 @@ echo 0 | tee "$@"`,
 test('`validate` fails while bridged packets are not filtered, and the agent corrects that', async () => {
   await sh(host('b'), `systemctl stop holdfast-agent; echo 0 >${bridgeFilter}`)
 
-  const { code, said } = await start(['validate', 'cluster', 'farm'])
+  const { code, said } = await start(['validate', 'cluster', 'farm', '--quick'])
 
   expect([code, said]).toEqual([
     3,

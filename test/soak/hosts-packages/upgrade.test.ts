@@ -97,7 +97,7 @@ test("a minor upgrade installs each kubelet after its drain, and keeps holds and
   expect.soft(await sh(host('c'), 'apt-mark showhold')).toBe('kubeadm\nkubelet\n')
   expect.soft(await host('c').host.readFile('/etc/default/kubelet')).toBe(defaults)
   expect.soft(JSON.parse(await run([...upgrade, '--output=json'])).steps).toEqual([])
-  await run(['validate', 'cluster', 'shop', '--wait=2m'])
+  await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
 })
 
 test('the upgraded master becomes three', async () => {

@@ -57,7 +57,7 @@ beforeAll(async () => {
   )
   await run(['create', '-f', file, '--accept-new-host-keys'])
   await run(['update', 'cluster', 'farm', '--yes'])
-  await run(['validate', 'cluster', 'farm', '--wait=2m'])
+  await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
   target = {
     ...targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf')),
     server: `https://${balancer.address}:6443`,
@@ -99,7 +99,7 @@ test('no request fails while all hosts are patched and rebooted, although the co
   expect(await Promise.all(lockedAfterReboot)).toEqual(Array(2).fill(expect.stringContaining('an operator')))
   expect(await cordoned()).toEqual(['host-b'])
   expect((await nodes(target)).every(isReady)).toBe(true)
-  await run(['validate', 'cluster', 'farm', '--wait=1m'])
+  await run(['validate', 'cluster', 'farm', '--quick', '--wait=1m'])
   expect(await plannedHosts(words.slice(0, -1))).toHaveLength(5)
 })
 

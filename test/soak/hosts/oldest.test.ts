@@ -144,7 +144,7 @@ test('agents defragment etcd and restart an apiserver that hangs, which `validat
   await members[0].compact(full.revision, { physical: true })
 
   expect(full.dbSizeBytes).toBeGreaterThan(80e6)
-  expect((await bed.start(['validate', 'cluster', 'shop'])).said).toContain(
+  expect((await bed.start(['validate', 'cluster', 'shop', '--quick'])).said).toContain(
     'host-c: its apiserver is not ready',
   )
   await eventually(
@@ -161,7 +161,7 @@ test('agents defragment etcd and restart an apiserver that hangs, which `validat
     async () => expect(await apiserver()).not.toBe(hung),
     2_000,
   )
-  await run(['validate', 'cluster', 'shop', '--wait=2m'])
+  await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
   for (const member of members) member.close()
 })
 

@@ -61,7 +61,7 @@ test('a master with expired certificates is adopted through an alias of SSH', as
   const said = await run([...adopt, '--renew-certificates'])
 
   expect(said.match(/ yes$/gm)).toHaveLength(4)
-  await run(['validate', 'cluster', 'shop', '--wait=2m'])
+  await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
   // Undoing a conversion would remove these files too.
   await sh(host('a'), 'rm -r /opt/holdfast')
 })
@@ -165,7 +165,7 @@ test('the endpoint is a name with another port, and the certificate has names th
   await expectNoOutage()
   await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))
   await expectReporting(old)
-  await run(['validate', 'cluster', 'shop', '--wait=3m'])
+  await run(['validate', 'cluster', 'shop', '--quick', '--wait=3m'])
   for (const { address } of [...'abc'].map(host))
     for (const servername of [lb, 'later.example.com', 'host-a'])
       await get({ ...old, server: `https://${address}:6443`, servername }, '/version')

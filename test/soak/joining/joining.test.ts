@@ -74,7 +74,7 @@ async function isWhole(): Promise<void> {
 
 const isNamed = (words: string): Promise<void> =>
   eventually(`validate names ${words}`, 60_000, async () => {
-    const { out } = await holdfast(['validate', 'cluster', cluster, '-o', 'json'])
+    const { out } = await holdfast(['validate', 'cluster', cluster, '--quick', '-o', 'json'])
     const { checks } = JSON.parse(out) as { checks: CheckResult[] }
     expect(checks.find(({ name }) => name === 'admission')).toMatchObject({
       ok: false,

@@ -30,7 +30,7 @@ async function removeCreated(): Promise<void> {
 }
 
 async function check(): Promise<{ ok: boolean; reason: string }> {
-  const { out } = await holdfast(['validate', 'cluster', clusterName, '--output', 'json'])
+  const { out } = await holdfast(['validate', 'cluster', clusterName, '--quick', '--output', 'json'])
   const { checks } = JSON.parse(out) as { checks: { name: string; ok: boolean; reason: string }[] }
   return defined(
     checks.find(({ name }) => name === 'workloads'),

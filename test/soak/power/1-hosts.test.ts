@@ -121,7 +121,7 @@ test('only the masters get the password, and a changed one is a step of the plan
   await bed.run(['replace', '-f', await declare({ c: powerOf(ipmi), d: powerOf(redfish) })])
 
   await bed.run([...update, '--yes'])
-  await bed.run(['validate', 'cluster', 'shop', '--wait', '2m'])
+  await bed.run(['validate', 'cluster', 'shop', '--quick', '--wait', '2m'])
 
   const search = `grep -rlsF ${password} /etc /opt/holdfast/installed /run/holdfast /var/lib/holdfast /var/log | xargs -r stat -c '%n %a %U'`
   for (const letter of 'abc')

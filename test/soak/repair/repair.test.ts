@@ -128,7 +128,7 @@ test('a frozen worker and a master without a scheduler are restarted, and replac
   await freeze(frozen)
 
   const announced = async () => {
-    const { out } = await holdfast(['validate', 'cluster', clusterName, '-o', 'json'])
+    const { out } = await holdfast(['validate', 'cluster', clusterName, '--quick', '-o', 'json'])
     const { checks } = JSON.parse(out) as { checks: CheckResult[] }
     expect(checks.find(({ name }) => name === 'repairs')?.reason).toMatch(
       new RegExp(`${frozen.id}: [^;]+; it will be (restarted|replaced) at 2`),

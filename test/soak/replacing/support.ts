@@ -46,7 +46,14 @@ export function abandon(words: readonly string[], at: RegExp, signal: NodeJS.Sig
 /** What `validate` says about unfinished changes. */
 export async function unfinished(): Promise<{ reason: string; note?: string }> {
   type Check = { name: string; reason: string; note?: string }
-  const { checks } = await askJson<{ checks: Check[] }>(['validate', 'cluster', clusterName, '--wait', '1m'])
+  const { checks } = await askJson<{ checks: Check[] }>([
+    'validate',
+    'cluster',
+    clusterName,
+    '--quick',
+    '--wait',
+    '1m',
+  ])
   return defined(
     checks.find(({ name }) => name === 'unfinished'),
     'check for unfinished changes',

@@ -230,7 +230,7 @@ test.each([
     expect(kept).toHaveLength(2)
     expect(await holdfast(roll)).toMatchObject({ code: 3, err: expect.stringMatching(words) })
     if (field !== 'controllerManager')
-      expect((await holdfast(['validate', 'cluster', clusterName])).out).toMatch(words)
+      expect((await holdfast(['validate', 'cluster', clusterName, '--quick'])).out).toMatch(words)
 
     await declare({ [field]: former.toJS().spec[field] })
     await mustRun(roll, limitMs)

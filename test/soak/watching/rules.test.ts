@@ -100,6 +100,17 @@ const cases = {
     { 'holdfast_events_total{reason="MachineRestarted"}': '0x60 4x29' },
     ['RepairsRepeat'],
   ],
+  'the trial keeps failing': [
+    {},
+    { 'holdfast_trial_result{step="dns",result="failed"}': always(1) },
+    ['TrialFails'],
+  ],
+  'one trial failed': [{}, { 'holdfast_trial_result{step="dns",result="failed"}': '_x84 1x6' }, []],
+  'a policy forbids the trial': [
+    {},
+    { 'holdfast_trial_result{step="pods",result="warning"}': always(1) },
+    [],
+  ],
   'backups have stopped': [
     { 'holdfast_backup_timestamp_seconds{etcd="main"}': always(0) },
     {},
