@@ -1,6 +1,8 @@
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { ports } from '../base/constants.ts'
 import { isTooNew } from '../base/format.ts'
+import { portsOfMaster } from '../kube/network/reserved-ports.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { parseStoredCluster } from '../state/store/declarations.ts'
 import { keys } from '../state/store/keys.ts'
@@ -78,7 +80,9 @@ async function start(open: () => Promise<InstanceProvider>): Promise<void> {
   void loadImages(context)
   void loadMasterImages(context)
   void routeServices(context)
-  keepRules(context)
+  const { role, address } = context.identity
+  const reserved = role === 'master' ? portsOfMaster(ports.apiserver, true) : [ports.kubelet]
+  keepRules(async () => [{ addresses: [address, '127.0.0.1'], ports: reserved }])
   void keepStopped(context)
   collectGarbage()
   await closePodNetwork(context)

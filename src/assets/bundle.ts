@@ -28,7 +28,7 @@ export async function bundleAssets(
   const kubectl = isNative(arch) ? [] : [await obtain(kubectlRecipe(versions.kubernetes), context)]
   const helm = options.withHelm ? [await obtain(helmRecipe(), context)] : []
   const probe = await obtainProbe(context, arch)
-  const busybox = root.length > 0 ? await obtainBusybox(context) : undefined
+  const busybox = await obtainBusybox(context, arch)
   return asStep(options.report, 'assets-bundle', `Bundle ${basename(options.file)}`, async (progress) => {
     const assets = [
       ...root,

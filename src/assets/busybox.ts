@@ -36,12 +36,15 @@ export function busyboxRecipe(arch: Architecture = architecture()): Recipe {
 }
 
 /** Returns undefined, with a warning, if Debian's archive cannot be reached. Clusters do not need this image. */
-export async function obtainBusybox(context: AssetContext): Promise<Asset | undefined> {
+export async function obtainBusybox(context: AssetContext, arch?: Architecture): Promise<Asset | undefined> {
   try {
-    return await obtain(busyboxRecipe(), context)
+    return await obtain(busyboxRecipe(arch), context)
   } catch (error) {
     if (!hasCode(error, 'download-failed')) throw error
-    warn(context.report, `There is no image for the demo's application: ${error.message}`)
+    warn(
+      context.report,
+      `There is no image for the demo's application and the trial on hosts: ${error.message}`,
+    )
     return undefined
   }
 }

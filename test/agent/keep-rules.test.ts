@@ -9,7 +9,8 @@ async function actionsFor(observed: string[], failingRound = -1) {
   let round = 0
   const check = rulesKeeper({
     listTables: async () => observed[round],
-    reservePorts: async () => void done.reserved.push(round),
+    reservations: async () => [],
+    load: async () => void done.reserved.push(round),
     async restartKubeProxy() {
       if (round === failingRound) throw new Error('containerd does not answer')
       done.restarted.push(round)
@@ -25,6 +26,6 @@ test('each time that the tables vanish they are put back once, and kube-proxy is
   expect(done).toEqual({ reserved: [0, 3], restarted: [3, 6] })
 })
 
-test('a restart that fails is repeated', async () => {
-  expect((await actionsFor([services, '', '', ''], 1)).restarted).toEqual([2])
+test('a restart that fails is repeated, and does not hold up the ports', async () => {
+  expect(await actionsFor([services, '', ports, ports], 1)).toEqual({ reserved: [0, 1], restarted: [2] })
 })

@@ -1,14 +1,18 @@
 import { messageOf } from '../../base/errors.ts'
-import { renderReservedPorts, reservedPorts, reservedPortsTable } from '../../kube/network/reserved-ports.ts'
+import {
+  type Reservation,
+  renderReservedPorts,
+  reservedPortsTable,
+} from '../../kube/network/reserved-ports.ts'
 import { command, ctr } from '../command.ts'
-import type { AgentContext } from '../context.ts'
 import { print } from '../program.ts'
 
 const everyMs = 15_000
 
 interface Means {
   listTables(): Promise<string>
-  reservePorts(): Promise<void>
+  reservations(): Promise<Reservation[]>
+  load(rules: string): Promise<unknown>
   restartKubeProxy(): Promise<void>
 }
 
@@ -17,17 +21,22 @@ interface Means {
  * an hour (`FullSyncPeriod`). It writes everything when it starts.
  * @returns one check, which puts back what has vanished. If it throws, the next one tries again.
  */
-export function rulesKeeper({ listTables, reservePorts, restartKubeProxy }: Means): () => Promise<void> {
+export function rulesKeeper({
+  listTables,
+  reservations,
+  load,
+  restartKubeProxy,
+}: Means): () => Promise<void> {
   let hadServices = false
-  // An earlier agent may have had another role.
-  let hasReserved = false
+  let loaded = ''
   return async () => {
     const tables = (await listTables()).split('\n')
+    const rules = renderReservedPorts(await reservations())
+    if (rules !== loaded || !tables.includes(`table ${reservedPortsTable}`)) await load(rules)
+    loaded = rules
     const hasServices = tables.includes('table ip kube-proxy')
     if (hadServices && !hasServices) await restartKubeProxy()
     hadServices = hasServices
-    if (!hasReserved || !tables.includes(`table ${reservedPortsTable}`)) await reservePorts()
-    hasReserved = true
   }
 }
 
@@ -45,12 +54,12 @@ async function restartKubeProxy(): Promise<void> {
   }
 }
 
-export function keepRules({ identity, cluster }: Pick<AgentContext, 'identity' | 'cluster'>): void {
+export function keepRules(reservations: Means['reservations']): void {
   const nft = (args: string[], input = '') => command('nft', args, { input, timeoutMs: everyMs })
-  const rules = renderReservedPorts(identity.address, reservedPorts(cluster.spec, identity.role))
   const keep = rulesKeeper({
     listTables: () => nft(['list', 'tables']),
-    reservePorts: async () => void (await nft(['-f', '-'], rules)),
+    reservations,
+    load: (rules) => nft(['-f', '-'], rules),
     restartKubeProxy,
   })
   // A host may have no nft, which is worth one line. kube-proxy's mode iptables notices a flush by itself.

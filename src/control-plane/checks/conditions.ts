@@ -1,12 +1,16 @@
+import { inBatches } from '../../base/batches.ts'
+import type { Pod } from '../../kube/api/objects.ts'
 import { type ApiService, condition, isTrue, type Namespace } from '../../kube/api/objects.ts'
-import { obstaclesOf, whyStuck } from '../../kube/trial/causes.ts'
+import { whyStuck } from '../../kube/trial/causes.ts'
 import { inBrief } from '../../kube/trial/findings.ts'
+import { pathOf } from '../../kube/trial/namespaces.ts'
 import { unwellConditions } from '../../kube/trial/nodes.ts'
 import { type ApiCheck, type CheckOutcome, passed, warned } from './check.ts'
 
 /** What Kubernetes itself reports about objects, whoever created them. The trial shows whether it does any harm. */
 
 const mostNamed = 10
+const requestsAtOnce = 4
 /** Pods may take minutes to end. */
 const stuckAfterMs = { withPods: 5 * 60_000, withoutPods: 30_000 }
 
@@ -46,17 +50,30 @@ export const apiServices: ApiCheck = {
   },
 }
 
-function isStuck(namespace: Namespace): boolean {
-  const hasPods = obstaclesOf(namespace).some(({ message = '' }) => /\bpods\. has/.test(message))
-  const ageMs = Date.now() - Date.parse(namespace.metadata?.deletionTimestamp ?? '')
-  return ageMs > stuckAfterMs[hasPods ? 'withPods' : 'withoutPods']
+const terminatingMs = ({ metadata }: Namespace): number =>
+  Date.now() - Date.parse(metadata?.deletionTimestamp ?? '')
+
+/** Kubernetes deletes the pods first, and may set no condition while they last. Pure. */
+function reasonsOf(namespace: Namespace, pods: readonly Pod[]): string[] {
+  if (pods.length === 0) return [whyStuck(namespace)]
+  if (terminatingMs(namespace) <= stuckAfterMs.withPods) return []
+  const names = pods.map(
+    ({ metadata, spec }) =>
+      `${metadata?.name} (${metadata?.finalizers?.join(', ') ?? `on ${spec?.nodeName}`})`,
+  )
+  return [inBrief(`namespace ${namespace.metadata?.name} is stuck: its pods do not end: ${names.join(', ')}`)]
 }
 
 export const noStuckNamespaces: ApiCheck = {
   name: 'namespaces',
   title: 'No namespace is stuck',
   async run(context) {
-    const stuck = (await context.objects<Namespace>('/api/v1/namespaces')).filter(isStuck)
-    return warnOf(stuck.map(whyStuck), 'none')
+    const slow = (await context.objects<Namespace>('/api/v1/namespaces')).filter(
+      (one) => terminatingMs(one) > stuckAfterMs.withoutPods,
+    )
+    const reasons = await inBatches(slow, requestsAtOnce, async (one) =>
+      reasonsOf(one, await context.objects<Pod>(`${pathOf(one)}/pods`)),
+    )
+    return warnOf(reasons.flat(), 'none')
   },
 }

@@ -1,5 +1,6 @@
+import { ports } from '../../base/constants.ts'
 import type { Pod } from '../../kube/api/objects.ts'
-import { reservedPorts } from '../../kube/network/reserved-ports.ts'
+import { portsOfMaster } from '../../kube/network/reserved-ports.ts'
 import { type ApiCheck, passed, warned } from './check.ts'
 
 /** Static pods are the control plane, or the administrator's own. Pure. */
@@ -18,7 +19,8 @@ export const portsAreFree: ApiCheck = {
   name: 'ports',
   title: 'No pod asks for a port of the control plane',
   async run(context) {
-    const reserved = reservedPorts(context.declaration.cluster.spec, 'master')
+    const { hosts, api } = context.declaration.cluster.spec
+    const reserved = hosts ? portsOfMaster(api.port, false) : portsOfMaster(ports.apiserver, true)
     const masters = (await context.inventory()).machines.filter(({ role }) => role === 'master')
     const lists = await Promise.all(
       masters.map(({ id }) => context.objects<Pod>(`/api/v1/pods?fieldSelector=spec.nodeName%3D${id}`)),

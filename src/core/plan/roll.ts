@@ -166,8 +166,11 @@ export function unproven(roll: Roll, health: Health, next: readonly PlanStep[] |
     .map(({ id }) => id)
 }
 
-export const drainsWorker = (next: readonly PlanStep[] | 'end'): boolean =>
-  next !== 'end' && replacements(next).some(({ role }) => role === 'node')
+/** Without workers, the masters run the applications. */
+export function drainsApplications({ machines }: Health, next: readonly PlanStep[] | 'end'): boolean {
+  const hasWorkers = machines.some(({ role }) => role === 'node')
+  return next !== 'end' && replacements(next).some(({ role }) => role === 'node' || !hasWorkers)
+}
 
 const hasOldProblem = (roll: Roll, health: Health): boolean =>
   roll.groups.some((group) => health.shortGroups.includes(group)) ||

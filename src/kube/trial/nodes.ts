@@ -82,15 +82,22 @@ export function trialNode(node: Node): TrialNode {
 
 /**
  * At most `most` nodes, from each kind in turn. Within a kind, those that are not well come first.
- * @param offset where to begin within each kind, so that repeated trials reach every node
+ * @param offset where to begin among the kinds and within each, so that repeated trials reach every node
  */
 export function sample(nodes: readonly TrialNode[], most: number, offset: number): TrialNode[] {
-  const ranked = [...Map.groupBy(nodes, ({ kind }) => kind).values()].flatMap((same) =>
-    [...same.slice(offset % same.length), ...same.slice(0, offset % same.length)]
-      .toSorted((one, other) => other.unwell.length - one.unwell.length)
+  const turned = <T>(all: readonly T[]): T[] => [
+    ...all.slice(offset % all.length),
+    ...all.slice(0, offset % all.length),
+  ]
+  const unwellFirst = (one: TrialNode, other: TrialNode): number => other.unwell.length - one.unwell.length
+  const ranked = turned([...Map.groupBy(nodes, ({ kind }) => kind).values()]).flatMap((same) =>
+    turned(same)
+      .toSorted(unwellFirst)
       .map((node, rank) => ({ node, rank })),
   )
-  const chosen = ranked.toSorted((one, other) => one.rank - other.rank).slice(0, most)
+  const chosen = ranked
+    .toSorted((one, other) => one.rank - other.rank || unwellFirst(one.node, other.node))
+    .slice(0, most)
   return nodes.filter((node) => chosen.some((one) => one.node === node))
 }
 

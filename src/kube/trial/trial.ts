@@ -53,7 +53,7 @@ const notTried = (why: string): Connections => {
 /** Does what an application does, in a namespace of its own. Whatever goes wrong in the cluster is a finding. */
 export async function runTrial(api: KubeApi, options: TrialOptions): Promise<TrialResult> {
   const { limits, signal } = options
-  const site = await openSite(api, signal)
+  const site = await openSite(api, signal, 'failed')
   if ('result' in site) {
     const rest = notTried('the trial has no namespace')
     // A key that cannot be decrypted is worth knowing all the same.
@@ -98,7 +98,8 @@ export async function tryNodes(
 ): Promise<Map<string, NodeFinding>> {
   const nodes = (await listNodes(api)).filter(({ name, leftOut }) => names.includes(name) && !leftOut)
   if (nodes.length === 0) return new Map()
-  const site = await openSite(api, signal)
+  // Namespaces that do not go away keep no application from starting.
+  const site = await openSite(api, signal, 'warning')
   if ('result' in site) return new Map(nodes.map(({ name }) => [name, { ...site, hadPod: false }]))
   try {
     const starts = await startPods(site, nodes, { timeoutMs: limits.startMs, skipsScheduler: true })
@@ -110,10 +111,15 @@ export async function tryNodes(
   }
 }
 
-async function openSite(api: KubeApi, signal: AbortSignal | undefined): Promise<Site | Finding> {
+/** @param whenCrowded the result if too many namespaces of earlier trials are stuck */
+async function openSite(
+  api: KubeApi,
+  signal: AbortSignal | undefined,
+  whenCrowded: Finding['result'],
+): Promise<Site | Finding> {
   try {
     const obstacle = await sweep(api)
-    if (obstacle) return obstacle
+    if (obstacle) return { ...obstacle, result: whenCrowded }
     const namespace = await createNamespace(api)
     const priorityClass = await api.create(priorityClasses, trialPriorityClass(namespace)).then(
       ({ metadata }) => metadata?.name,
@@ -174,7 +180,10 @@ async function tryPods(site: Site, { networking, choose, leftOut, limits }: Tria
     pods: judgeStarts(all, starts),
     dns: inPart(connections.dns),
     service: inPart(connections.service),
-    network: inPart(connections.network),
+    network:
+      servers.length === 1 && starts.length > 1
+        ? warning('not tried: only one pod can serve')
+        : inPart(connections.network),
   }
   return { findings, nodes: nodes.map(({ name }) => name), withoutBusybox }
 }

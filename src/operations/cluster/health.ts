@@ -12,7 +12,7 @@ import { type Health, whyNeeded } from '../../core/plan/health.ts'
 import {
   afterObservation,
   afterSteps,
-  drainsWorker,
+  drainsApplications,
   mayHeal,
   type Obstacle,
   obstacles,
@@ -116,12 +116,14 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
     if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))
       await withEtcdMembers(cluster, (etcd) => etcd.disarmIfBelowQuota()).catch(() => {})
     const found = obstacles(roll, health, next)
-    return found.length > 0 ? found : startPodsOn(unproven(roll, health, next), drainsWorker(next))
+    return found.length > 0
+      ? found
+      : startPodsOn(unproven(roll, health, next), drainsApplications(health, next))
   }
 
   /**
    * If no pod can be created at all, as while a webhook is down, that says nothing about the machine. But the pods of a
-   * drained worker would not come back.
+   * drained machine would not come back.
    */
   async function startPodsOn(machines: readonly string[], isBeforeDrain: boolean): Promise<Obstacle[]> {
     if (machines.length === 0) return []

@@ -20,19 +20,25 @@ test('conditions of nodes, APIServices and namespaces are warnings that name the
     metadata: { name, deletionTimestamp: new Date(Date.now() - agoMs).toISOString() },
   })
   const services = [available('v1.apps', 'True')]
-  const namespaces = [{ metadata: { name: 'default' } }, deleted('going', 10_000)]
+  const namespaces = [{ metadata: { name: 'default' } }, deleted('going', 10_000), deleted('ending', 60_000)]
   observed.objects = {
     '/apis/apiregistration.k8s.io/v1/apiservices': services,
     '/api/v1/namespaces': namespaces,
+    '/api/v1/namespaces/ending/pods': [{ metadata: { name: 'slow' } }],
+    '/api/v1/namespaces/held/pods': [{ metadata: { name: 'db', finalizers: ['example.com/gone'] } }],
   }
   expect((await run()).map(({ note }) => note)).toEqual([undefined, undefined, undefined])
 
   observed.nodes[3].status.conditions.push({ type: 'DiskPressure', status: 'True' })
   services.push(available('v1.example.com', 'False'))
-  namespaces.push(deleted('shop', 600_000))
+  namespaces.push(deleted('shop', 60_000), deleted('held', 600_000))
 
   expect(await run()).toEqual(
-    [/^nodes-1: DiskPressure/, /^v1.example.com: MissingEndpoints/, /^namespace shop /].map((reason) => ({
+    [
+      /^nodes-1: DiskPressure/,
+      /^v1.example.com: MissingEndpoints/,
+      /^namespace shop .*; namespace held .*db \(example.com\/gone\)$/,
+    ].map((reason) => ({
       ok: true,
       note: 'warning',
       reason: expect.stringMatching(reason),

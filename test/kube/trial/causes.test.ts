@@ -57,6 +57,8 @@ test('a sample has every kind of node and those that are not well, and moves on'
 
   expect(names(sample(nodes, 3, 0))).toEqual(['w1', 'w9', 'x'])
   expect(names(sample(nodes, 3, 2))).toEqual(['w3', 'w9', 'x'])
+  const [first, second] = [node('a', { group: 'a' }), node('b', { group: 'b' })]
+  expect([0, 1].map((offset) => names(sample([first, second], 1, offset)))).toEqual([['a'], ['b']])
 })
 
 test('turns go round, also past a node that is gone', () => {

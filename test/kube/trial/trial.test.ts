@@ -239,6 +239,7 @@ test('namespaces that hold something are never forced, and do not pile up', asyn
     world.nowMs += 300_000
   }
 
+  expect((await tryNodes(api, ['a'], { limits })).get('a').result).toBe('warning')
   expect(world.namespaces()).toHaveLength(4)
 })
 

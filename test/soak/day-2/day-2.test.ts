@@ -151,7 +151,7 @@ test('a policy that forbids the trial only warns', async () => {
 })
 
 test("a pod that asks for etcd's port does not get it, and is named", async () => {
-  const ports = [2379, 2380, 12379].map((hostPort) => ({ containerPort: 8080, hostPort }))
+  const ports = [2379, 2380, 2381, 12379].map((hostPort) => ({ containerPort: 8080, hostPort }))
   await plant('/api/v1/namespaces/default/pods', {
     metadata: { name: 'store' },
     spec: {
@@ -173,11 +173,12 @@ test("a pod that asks for etcd's port does not get it, and is named", async () =
   await eventually('its other port works', 30_000, async () => expect(await reachesPod(12379)).toBe(true))
   expect([await reachesPod(2379), await reachesPod(2380)]).toEqual([false, false])
   await etcdctl(master, 'main', 'endpoint health')
+  expect(await reachesPod(2381)).toBe(false)
   await says({ ports: `^WARN: pod default/store .*${master.id}` }, '--quick')
 })
 
 test('a network that drops large packets', async () => {
-  const rule = `chain input { type filter hook input priority 0; udp dport ${vxlan.port} meta length > 1200 drop; }`
+  const rule = `chain answers { type filter hook forward priority 0; iifname ${vxlan.device} tcp sport 8080 meta length > 1200 drop; }`
   await inside(worker, `nft 'table ip narrow { ${rule}; }'`)
   onTestFinished(async () => void (await inside(worker, 'nft delete table ip narrow')))
 

@@ -57,6 +57,7 @@ import { keepCrossSigned } from './key-history.ts'
 import { kubeletKeeper } from './kubelet-restarts.ts'
 import { livenessKeeper, probeEveryMs } from './liveness.ts'
 import { hostNode } from './own-node.ts'
+import { ownReservations } from './own-ports.ts'
 import { powerKeeper } from './power.ts'
 import { isActive, ownManifests } from './static-pods.ts'
 
@@ -85,7 +86,7 @@ export async function runResident(): Promise<void> {
   if (!existsSync(cniConfigFile) || !(await isActive('kubelet'))) await closePodNetwork(context)
   if (hasPodNetwork) void repeat('settings of the kernel', 5_000, prepareKernelForPods)
   if (hasPodNetwork) void routeServices(context)
-  keepRules(context)
+  keepRules(() => ownReservations(settings.address, cluster))
   if (hasPodNetwork || settings.hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
   void keepRegistered(
     context,

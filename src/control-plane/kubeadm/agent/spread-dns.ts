@@ -22,15 +22,15 @@ export function dnsSpreader(): (api: Pick<KubeApi, 'list' | 'each' | 'create'>) 
       if (isReady(node) && !node.spec?.taints?.some(({ key }) => key.startsWith('node.kubernetes.io/')))
         nodes += 1
     })
-    if (nodes > triedWithNodes) {
-      const name = items[0]?.metadata?.name
-      print(`all pods of CoreDNS are on ${items[0]?.spec?.nodeName}: evicting ${name}`)
-      await api.create(`${pods}/${name}/eviction`, {
-        apiVersion: 'policy/v1',
-        kind: 'Eviction',
-        metadata: { name },
-      })
-    }
+    const hasGrown = nodes > triedWithNodes
     triedWithNodes = Math.max(1, nodes)
+    if (!hasGrown) return
+    const name = items[0]?.metadata?.name
+    print(`all pods of CoreDNS are on ${items[0]?.spec?.nodeName}: evicting ${name}`)
+    await api.create(`${pods}/${name}/eviction`, {
+      apiVersion: 'policy/v1',
+      kind: 'Eviction',
+      metadata: { name },
+    })
   }
 }

@@ -238,7 +238,7 @@ function healing({ nodes, facts }: ObservedCluster, { spec }: ClusterSpec): Chec
 async function commonChecks(
   { api, readApi }: Access,
   { cluster, groups }: Declaration,
-  { facts, nodes }: ObservedCluster,
+  { facts, nodes, endpoint }: ObservedCluster,
   beside: ChecksBeside | undefined,
 ): Promise<CheckResult[]> {
   const objects = once((path: string) => readApi(async (one) => (await one.list(fromCache(path))).items))
@@ -254,8 +254,10 @@ async function commonChecks(
       state: 'unreachable' in host && host.unreachable ? 'stopped' : 'running',
     }),
   )
+  // The declaration of an adopted cluster has the default port.
+  const spec = { ...cluster.spec, api: { ...cluster.spec.api, port: endpoint.port } }
   const context: ApiContext = {
-    declaration: { cluster: withWorkingAddons(cluster), groups },
+    declaration: { cluster: withWorkingAddons({ ...cluster, spec }), groups },
     objects: objects as ApiContext['objects'],
     nodes: () => context.objects('/api/v1/nodes'),
     inventory: async () => ({ groups: [], machines, volumes: [] }),
