@@ -98,7 +98,8 @@ function isCommand(words: readonly string[]): boolean {
   if (command.commands.length > 0 && /^[a-z]/.test(next) && !below) return false
   command = (below && named(below, third)) ?? below ?? command
   const known = [...command.options, ...program.options].flatMap(({ long, short }) => [long, short])
-  const options = rest.filter((word) => /^--?[a-z]/.test(word)).map((word) => word.split('=')[0])
+  const own = rest.includes('--') ? rest.slice(0, rest.indexOf('--')) : rest
+  const options = own.filter((word) => /^--?[a-z]/.test(word)).map((word) => word.split('=')[0])
   return options.every((option) => option === '--help' || known.includes(option))
 }
 

@@ -229,7 +229,11 @@ describe('dead code', () => {
       'src/features/fleet/loop/main.ts',
     ]
     const sent = ['src/operations/components/probe.ts']
-    const own = ['src/clouds/local/main.ts', 'src/clouds/aws/tunnel.ts']
+    const own = [
+      'src/clouds/local/main.ts',
+      'src/clouds/aws/tunnel.ts',
+      'src/features/snapshots/open/keeper.ts',
+    ]
     const entries = [
       'src/cli/main.ts',
       'src/library/index.ts',

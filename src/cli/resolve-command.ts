@@ -74,7 +74,7 @@ function takeWord(position: Position, word: string): void {
     return
   }
   operands.push(word)
-  position.passedOn = passThroughCommands.includes(command.name())
+  position.passedOn = position.path.length === 1 && passThroughCommands.includes(command.name())
 }
 
 const verbOf = (command: Command, word: string): Command | undefined =>

@@ -30,6 +30,8 @@ const printed: Record<string, string> = {
   App: `${source('features/fleet/status.ts')}.AppStatus`,
   Asset: `${source('assets/list.ts')}.ListedAsset`,
   Backup: `${source('operations/backups/backups.ts')}.ListedBackup`,
+  BackupDiff: `${source('features/snapshots/diff.ts')}.NamespaceDiff & { snapshot: string; namespace: string }`,
+  RestoredObject: `${source('features/snapshots/restore.ts')}.RestoredObject`,
   Certificate: `${source('operations/certs/certificates.ts')}.ListedCertificate`,
   ChangedComponent: `${source('operations/components/change.ts')}.ChangedComponent`,
   Check: `${source('control-plane/checks/check.ts')}.CheckResult`,

@@ -119,6 +119,8 @@ const needACluster = [
   'etcd status',
   'etcd defrag',
   'backup create',
+  'backup diff',
+  'backup restore',
   'recover',
   'demo',
   'host adopt',

@@ -3,10 +3,12 @@ import { inUnits } from '../../state/store/heartbeats.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { printItems } from '../print.ts'
+import { registerBackupContents } from './backup-contents.ts'
 import { mebibytes } from './etcd.ts'
 
 const examples = `
 Masters also take backups by themselves. To get data back:
+  Something was deleted or overwritten       \`holdfast backup restore BACKUP -n NAMESPACE\`
   The cluster runs, but its data is wrong    \`holdfast etcd restore BACKUP\`
   Most masters lost their etcd data          \`holdfast recover NAME\`
   The whole cluster is lost                  \`holdfast restore FOLDER\`
@@ -16,7 +18,11 @@ Examples:
   holdfast backup list try`
 
 export function registerBackup(program: CliCommand, cli: Cli): void {
-  const backup = program.group('backup', 'Create and list backups of a cluster’s etcd.', examples)
+  const backup = program.group(
+    'backup',
+    'Create and read backups of etcd, and bring back what was deleted.',
+    examples,
+  )
   backup
     .subcommand('create [NAME]', 'Back up etcd now. The backup is kept until you delete it.')
     .withOutput()
@@ -32,6 +38,7 @@ export function registerBackup(program: CliCommand, cli: Cli): void {
       const { listBackups } = await import('../../operations/backups/backups.ts')
       printBackups(cli, options, await cli.operate(options, (operation) => listBackups(operation, name)))
     })
+  registerBackupContents(backup, cli)
 }
 
 function printBackups(cli: Cli, options: CommonOptions, backups: readonly ListedBackup[]): void {

@@ -13,9 +13,10 @@ import { versionError } from '../../spec/kubernetes-version.ts'
 import type { Cluster, Operation } from '../operation.ts'
 
 /** Path of the bundled kubectl in the cluster's version. */
-export async function kubectlBinary(operation: Operation, cluster: Cluster): Promise<string> {
-  const { declaration } = cluster
-  const { kubernetesVersion } = declaration.cluster.spec
+export const kubectlBinary = (operation: Operation, { declaration }: Cluster): Promise<string> =>
+  kubectlOfVersion(operation, declaration.cluster.spec.kubernetesVersion)
+
+export async function kubectlOfVersion(operation: Operation, kubernetesVersion: string): Promise<string> {
   const { home, report, stop } = operation
   const context = await assetContext({ cache: home.cache, report, stop })
   const { dir } = await obtain(await recipeFor(kubernetesVersion, home.cache), context)

@@ -121,18 +121,18 @@ export async function snapshotKey(
   return key
 }
 
-/** Provides the verified snapshot as etcd wrote it. The caller holds the cluster's lock. */
+/** Provides the verified snapshot as etcd wrote it. The caller holds the cluster's lock, or names a `file` of its own. */
 export async function withPlainSnapshot<T>(
   operation: Operation,
   cluster: Cluster,
   backup: Backup,
-  access: BackupAccess,
+  access: BackupAccess & { file?: string },
   use: (file: string) => Promise<T>,
 ): Promise<T> {
   const key = await snapshotKey(operation, cluster, backup, access)
   if (key === undefined) return access.source.withSnapshot(backup, use)
   // The name is fixed, so that the next attempt removes the file of one that was killed.
-  const file = join(operation.home.dir, `restoring-${backup.cluster}.db`)
+  const file = access.file ?? join(operation.home.dir, `restoring-${backup.cluster}.db`)
   const failure = (error: unknown): HoldfastError =>
     noRoom(operation.home.dir, error) ??
     new HoldfastError('backup-damaged', `Backup ${backup.id} cannot be decrypted: ${messageOf(error)}`, {

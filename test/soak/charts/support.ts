@@ -41,6 +41,7 @@ export async function startApi(
   dir: string,
   { ca, serviceAccount }: ClusterPki,
   flags: readonly string[] = [],
+  programs: { etcd?: string; apiserver?: string } = {},
 ) {
   const versions = componentVersions(kubernetes.defaultVersion)
   const [port, client, peer] = [await freePort(), await freePort(), await freePort()]
@@ -52,14 +53,14 @@ export async function startApi(
   const serving = await issueCertificate(ca, { commonName: 'api', usages: 'server', ...names })
   const etcd = `http://127.0.0.1:${client}`
   const servers = [
-    serve(join(await folderOf(etcdRecipe(versions)), 'etcd'), [
+    serve(programs.etcd ?? join(await folderOf(etcdRecipe(versions)), 'etcd'), [
       `--data-dir=${join(dir, 'etcd')}`,
       `--listen-client-urls=${etcd}`,
       `--advertise-client-urls=${etcd}`,
       `--listen-peer-urls=http://127.0.0.1:${peer}`,
       '--unsafe-no-fsync',
     ]),
-    serve(join(await folderOf(kubernetesRecipe(versions)), 'kube-apiserver'), [
+    serve(programs.apiserver ?? join(await folderOf(kubernetesRecipe(versions)), 'kube-apiserver'), [
       `--etcd-servers=${etcd}`,
       '--bind-address=127.0.0.1',
       '--advertise-address=127.0.0.1',

@@ -16,7 +16,7 @@ import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
 /** Kubernetes from conda-forge, and etcd from Debian 13. */
 export const oldest = { kubernetesVersion: '1.32.3', etcdVersion: '3.5.16' }
 
-const etcdRecipe = programsRecipe(
+export const etcdRecipe = programsRecipe(
   {
     name: 'test-etcd-3.5',
     title: 'etcd 3.5',

@@ -1,0 +1,214 @@
+import { join, resolve } from 'node:path'
+import { InvalidInputError } from '../../base/errors.ts'
+import type { Sides } from '../../features/snapshots/restore.ts'
+import type { Snapshot } from '../../features/snapshots/snapshot.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import type { Cluster, Operation } from '../../operations/operation.ts'
+import type { CliCommand } from '../command.ts'
+import type { Cli, CommonOptions } from '../context.ts'
+import { exitCodes } from '../exit-codes.ts'
+import { listOption } from '../options.ts'
+import { printResult } from '../print.ts'
+
+interface SnapshotOptions extends CommonOptions {
+  key?: string
+  encryptionConfig?: string
+}
+
+interface CompareOptions extends SnapshotOptions {
+  namespace?: string
+  kubeconfig?: string
+  context?: string
+  otherCluster?: boolean
+}
+
+interface RestoreOptions extends CompareOptions {
+  object?: string
+  as?: string
+  overwrite?: boolean
+  emptyVolumes?: boolean
+  yes?: boolean
+}
+
+const examples = `
+BACKUP is an ID, \`latest\`, a time (the last backup before it), or a file of \`etcdctl snapshot save\`.
+
+Examples:
+  holdfast backup kubectl 14:05 -- get secrets -n shop
+  holdfast backup diff latest --namespace shop
+  holdfast backup restore latest --namespace shop --yes
+  holdfast backup restore etcd.db --object secret/db -n shop --overwrite --context prod`
+
+/** Webhooks may take their time. */
+const liveLimits = { timeoutMs: 30_000, writeTimeoutMs: 60_000 }
+
+export function registerBackupContents(backup: CliCommand, cli: Cli): void {
+  const reading = (usage: string, description: string): CliCommand =>
+    backup
+      .subcommand(usage, description, examples)
+      .option('--key <file>', 'the private key for backups, if it is not in this home')
+      .option(
+        '--encryption-config <file>',
+        "the apiserver's EncryptionConfiguration, for the Secrets in a file",
+      )
+  const comparing = (usage: string, description: string): CliCommand =>
+    reading(usage, description)
+      .option('-n, --namespace <name>', 'the namespace')
+      .option('--kubeconfig <file>', 'the live cluster, for a file (default: KUBECONFIG, or ~/.kube/config)')
+      .option('--context <name>', 'its context (default: the current one)')
+      .option('--other-cluster', 'allow a cluster other than the one that the snapshot was taken from')
+      .withOutput()
+  reading('kubectl <BACKUP> <ARGUMENTS...>', 'Read the past with kubectl. Its arguments follow `--`.').run(
+    (options: SnapshotOptions, word: string, words: string[]) => kubectl(cli, options, word, words),
+  )
+  comparing('diff <BACKUP>', 'Show what was deleted, changed or added in a namespace since a backup.')
+    .option('--show-secrets', 'show the values of Secrets')
+    .run((options: CompareOptions & { showSecrets?: boolean }, word: string) => diff(cli, options, word))
+  comparing(
+    'restore <BACKUP>',
+    'Bring back a namespace or some of its objects. Without --yes, show the plan.',
+  )
+    .addOption(listOption('--object <names>', 'only these objects and what they own, such as secret/db'))
+    .option('--as <namespace>', 'restore next to the original, without its volumes and addresses')
+    .option('--overwrite', 'also change objects that exist')
+    .option('--empty-volumes', 'give an empty volume to claims that cannot get theirs back')
+    .option('-y, --yes', 'carry out the plan')
+    .run((options: RestoreOptions, word: string) => restore(cli, options, word))
+}
+
+async function kubectl(cli: Cli, options: SnapshotOptions, word: string, words: string[]): Promise<void> {
+  const [{ openSnapshot }, { kubectlOfVersion }, { pastProxy }] = await Promise.all([
+    import('../../features/snapshots/open/open.ts'),
+    import('../../operations/access/kubectl.ts'),
+    import('../../operations/access/proxy.ts'),
+  ])
+  const { past, program } = await withSnapshot(cli, options, word, async (operation, snapshot) => {
+    const opened = await openSnapshot(operation, snapshot)
+    return { past: opened, program: await kubectlOfVersion(operation, opened.kubernetesVersion) }
+  })
+  // With a flag, a kubeconfig in the environment cannot send a command to the live cluster.
+  const own = [`--kubeconfig=${join(past.folder, 'kubeconfig')}`, `--cache-dir=${join(past.folder, 'cache')}`]
+  const env = { ...cli.io.env, ...pastProxy(cli.io.env, past.api.server) }
+  cli.exitCode = await cli.io.attach([program, ...own, ...words], env).finally(past.release)
+}
+
+async function diff(
+  cli: Cli,
+  options: CompareOptions & { showSecrets?: boolean },
+  word: string,
+): Promise<void> {
+  const namespace = checkedNamespace(options.namespace, '--namespace', 'Name it with --namespace.')
+  const [{ diffWithSnapshot }, { diffText }] = await Promise.all([
+    import('../../features/snapshots/restore.ts'),
+    import('../show-snapshot.ts'),
+  ])
+  const { snapshot, ...found } = await withSides(cli, options, word, async (_, sides, { title }) => ({
+    snapshot: title,
+    ...(await diffWithSnapshot(sides, namespace, !!options.showSecrets)),
+  }))
+  printResult(cli, options, { snapshot, namespace, ...found }, diffText(snapshot, namespace, found))
+  if (found.unreadable.length > 0) cli.exitCode = exitCodes.unknown
+}
+
+async function restore(cli: Cli, options: RestoreOptions, word: string): Promise<void> {
+  const remedy = 'Name it with --namespace. `holdfast etcd restore` takes the whole cluster back in time.'
+  const scope = {
+    namespace: checkedNamespace(options.namespace, '--namespace', remedy),
+    as: options.as === undefined ? undefined : checkedNamespace(options.as, '--as', remedy),
+    objects: options.object?.split(',') ?? [],
+    overwrite: !!options.overwrite,
+    emptyVolumes: !!options.emptyVolumes,
+    yes: !!options.yes,
+  }
+  const [{ restoreFromSnapshot }, { restoreText }] = await Promise.all([
+    import('../../features/snapshots/restore.ts'),
+    import('../show-snapshot.ts'),
+  ])
+  const result = await withSides(cli, options, word, async (operation, sides, { title }) => ({
+    snapshot: title,
+    namespace: scope.as ?? scope.namespace,
+    done: scope.yes,
+    objects: await restoreFromSnapshot(operation, sides, scope),
+  }))
+  printResult(cli, options, result, restoreText(result.snapshot, result.objects, result.done))
+  if (result.objects.some(({ error }) => error !== undefined)) cli.exitCode = exitCodes.failed
+}
+
+function checkedNamespace(name: string | undefined, flag: string, remedy: string): string {
+  if (name === undefined) throw new InvalidInputError('This command needs a namespace', [], remedy)
+  if (/^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/.test(name)) return name
+  throw new InvalidInputError(
+    `${flag}: ${JSON.stringify(name)} is no name of a namespace`,
+    [],
+    'Use lower-case letters, digits and hyphens.',
+  )
+}
+
+/** The action gets a cluster if the word means one of its backups, or if `--cluster` names it. */
+async function withSnapshot<T>(
+  cli: Cli,
+  options: SnapshotOptions,
+  word: string,
+  action: (operation: Operation, snapshot: Snapshot, cluster: Cluster | undefined) => Promise<T>,
+): Promise<T> {
+  const [{ namesBackup }, { readEncryption, snapshotInFile, snapshotOfCluster }] = await Promise.all([
+    import('../../features/snapshots/choose-backup.ts'),
+    import('../../features/snapshots/snapshot.ts'),
+  ])
+  const pathOf = (file: string | undefined): string | undefined =>
+    file === undefined ? undefined : resolve(cli.io.cwd, file)
+  const [keyFile, encryptionFile] = [pathOf(options.key), pathOf(options.encryptionConfig)]
+  const encryption = encryptionFile === undefined ? undefined : await readEncryption(encryptionFile)
+  const file = namesBackup(word) ? undefined : await snapshotInFile(resolve(cli.io.cwd, word), encryption)
+  if (file && options.name === undefined)
+    return cli.operate(options, (operation) => action(operation, file, undefined))
+  return cli.operateOn(options, await cli.clusterName(undefined, options), async (operation, cluster) =>
+    action(
+      operation,
+      file ?? (await snapshotOfCluster(operation, cluster, word, { keyFile, encryption })),
+      cluster,
+    ),
+  )
+}
+
+function withSides<T>(
+  cli: Cli,
+  options: CompareOptions,
+  word: string,
+  action: (operation: Operation, sides: Sides, snapshot: Snapshot) => Promise<T>,
+): Promise<T> {
+  return withSnapshot(cli, options, word, async (operation, snapshot, cluster) => {
+    const [{ openSnapshot }, { withAdminApi }] = await Promise.all([
+      import('../../features/snapshots/open/open.ts'),
+      import('../../operations/access/admin-entry.ts'),
+    ])
+    async function withLive(live: KubeApi): Promise<T> {
+      const past = await openSnapshot(operation, snapshot)
+      return action(operation, { past, live, allowsOtherCluster: !!options.otherCluster }, snapshot).finally(
+        past.release,
+      )
+    }
+    if (cluster && options.kubeconfig === undefined && options.context === undefined)
+      return withAdminApi(cluster, withLive, liveLimits)
+    const live = await usersApi(cli, options)
+    return withLive(live).finally(live.close)
+  })
+}
+
+async function usersApi({ io }: Cli, { kubeconfig, context }: CompareOptions): Promise<KubeApi> {
+  const [{ kubeApi }, { readUserContext }, { kubeconfigFiles }] = await Promise.all([
+    import('../../kube/api/api.ts'),
+    import('../../kube/api/user-kubeconfig.ts'),
+    import('../../state/pki/kubeconfig-file.ts'),
+  ])
+  const files =
+    kubeconfig === undefined
+      ? kubeconfigFiles(io.env, io.env['KUBECONFIG'] ? '' : io.userHome())
+      : [resolve(io.cwd, kubeconfig)]
+  const found = await readUserContext(
+    files,
+    context,
+    'Name the live cluster with --kubeconfig and --context, or with --cluster.',
+  )
+  return kubeApi({ ...(await found.connect(io.env)), ...liveLimits })
+}

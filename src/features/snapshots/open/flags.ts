@@ -1,0 +1,91 @@
+import { join } from 'node:path'
+
+/** The files and flags of the scratch etcd and apiserver that serve a snapshot. Pure. */
+
+export interface Scratch {
+  folder: string
+  etcdPort: number
+  apiPort: number
+}
+
+export const reader = 'reader'
+export const etcdUrl = ({ etcdPort }: Pick<Scratch, 'etcdPort'>): string => `https://127.0.0.1:${etcdPort}`
+export const apiUrl = ({ apiPort }: Pick<Scratch, 'apiPort'>): string => `https://127.0.0.1:${apiPort}`
+
+/** Other users of this computer reach loopback too, so every client needs a certificate. It runs in the folder. */
+export const etcdFlags = (scratch: Scratch): string[] => [
+  '--data-dir=etcd',
+  `--listen-client-urls=${etcdUrl(scratch)}`,
+  `--advertise-client-urls=${etcdUrl(scratch)}`,
+  '--listen-peer-urls=unix://peers:0',
+  '--client-cert-auth',
+  '--trusted-ca-file=ca.crt',
+  '--cert-file=server.crt',
+  '--key-file=server.key',
+  '--heartbeat-interval=20',
+  '--election-timeout=200',
+  `--quota-backend-bytes=${2 ** 36}`,
+  '--unsafe-no-fsync',
+]
+
+const admissionThatCalls = [
+  'MutatingAdmissionWebhook',
+  'ValidatingAdmissionWebhook',
+  'MutatingAdmissionPolicy',
+  'ValidatingAdmissionPolicy',
+]
+
+export const apiserverFlags = (scratch: Scratch, serviceCidr: string, hasKeys: boolean): string[] => [
+  '--bind-address=127.0.0.1',
+  '--advertise-address=127.0.0.1',
+  `--secure-port=${scratch.apiPort}`,
+  '--tls-cert-file=server.crt',
+  '--tls-private-key-file=server.key',
+  `--etcd-servers=${etcdUrl(scratch)}`,
+  '--etcd-cafile=ca.crt',
+  '--etcd-certfile=server.crt',
+  '--etcd-keyfile=server.key',
+  `--service-cluster-ip-range=${serviceCidr}`,
+  ...(hasKeys ? ['--encryption-provider-config=encryption.json'] : []),
+  // No credential and no role of the snapshot's cluster counts.
+  '--client-ca-file=ca.crt',
+  '--anonymous-auth=false',
+  '--service-account-issuer=https://snapshot.invalid',
+  '--service-account-key-file=server.crt',
+  '--service-account-signing-key-file=server.key',
+  '--authorization-mode=ABAC',
+  '--authorization-policy-file=policy.jsonl',
+  // It must not call the webhooks, aggregated APIs and kubelets that the snapshot names.
+  '--egress-selector-config-file=egress.json',
+  `--disable-admission-plugins=${admissionThatCalls.join()}`,
+  // A cache would hold all objects.
+  '--watch-cache=false',
+  '--endpoint-reconciler-type=none',
+  '--etcd-compaction-interval=0',
+  '--enable-priority-and-fairness=false',
+  '--profiling=false',
+]
+
+/** By name. */
+export function apiserverFiles({ folder }: Scratch): Record<string, string> {
+  const nowhere = { proxyProtocol: 'HTTPConnect', transport: { uds: { udsName: join(folder, 'no-socket') } } }
+  return {
+    'policy.jsonl': JSON.stringify({
+      apiVersion: 'abac.authorization.kubernetes.io/v1beta1',
+      kind: 'Policy',
+      spec: {
+        user: reader,
+        readonly: true,
+        apiGroup: '*',
+        namespace: '*',
+        resource: '*',
+        nonResourcePath: '*',
+      },
+    }),
+    'egress.json': JSON.stringify({
+      apiVersion: 'apiserver.k8s.io/v1beta1',
+      kind: 'EgressSelectorConfiguration',
+      egressSelections: ['cluster', 'controlplane'].map((name) => ({ name, connection: nowhere })),
+    }),
+  }
+}

@@ -1,0 +1,67 @@
+import { howToGetEmpty } from './claims.ts'
+import { changedFields } from './diff.ts'
+import {
+  type AnyObject,
+  addressFields,
+  historyTypes,
+  type Item,
+  isToken,
+  restoredFrom,
+  typeOf,
+  unfinished,
+} from './objects.ts'
+import type { Step } from './step.ts'
+
+/** Kubernetes refuses such changes, or they would take a claim's volume away. */
+const unchangeable = [...historyTypes, 'namespace', 'persistentvolumeclaim', 'pod']
+
+/** The step for an object that the cluster has. Pure. @param wanted the object as `portable` returns it */
+export function planExisting(item: Item, wanted: AnyObject, live: AnyObject, overwrites: boolean): Step {
+  const type = typeOf(wanted)
+  const { annotations = {} } = live.metadata
+  const keepsScale = wouldDeleteClaims(wanted, live)
+  const keptFields = [
+    ...(type === 'service' ? addressFields : []),
+    ...(keepsScale ? ['replicas', 'ordinals'] : []),
+  ]
+  const marks = Object.entries(annotations).filter(([key]) => key === restoredFrom || key === unfinished)
+  const object = {
+    ...wanted,
+    ...(keptFields.length > 0 && {
+      spec: { ...wanted.spec, ...Object.fromEntries(keptFields.map((field) => [field, live.spec?.[field]])) },
+    }),
+    metadata: {
+      ...live.metadata,
+      labels: wanted.metadata.labels,
+      annotations: { ...wanted.metadata.annotations, ...Object.fromEntries(marks) },
+    },
+    status: live.status,
+  }
+  const step = { item, object, fields: changedFields(object, live) }
+  if (live.metadata.deletionTimestamp)
+    return { ...step, action: 'keep', obstacle: 'it is being deleted; wait until it is gone' }
+  if (overwrites && step.fields.length > 0 && !unchangeable.includes(type) && !isToken(wanted)) {
+    const ofScale = keepsScale ? 'it keeps its replicas, because scaling down would delete claims' : undefined
+    const warning = item.resource.isCustom
+      ? 'its operator will act on this change, which may delete something'
+      : ofScale
+    return { ...step, action: 'overwrite', warning }
+  }
+  const warning = type === 'persistentvolumeclaim' ? whyWithoutData(wanted, live) : undefined
+  return { ...step, action: annotations[unfinished] ? 'finish' : 'keep', warning }
+}
+
+function wouldDeleteClaims({ spec = {} }: AnyObject, live: AnyObject): boolean {
+  const { whenScaled } = (spec['persistentVolumeClaimRetentionPolicy'] ?? {}) as { whenScaled?: string }
+  const isShifted = JSON.stringify(spec['ordinals']) !== JSON.stringify(live.spec?.['ordinals'])
+  return whenScaled === 'Delete' && (isShifted || Number(spec['replicas']) < Number(live.spec?.['replicas']))
+}
+
+function whyWithoutData(past: AnyObject, { metadata, spec, status }: AnyObject): string | undefined {
+  const [then, now] = [past.spec?.['volumeName'], spec?.['volumeName']]
+  if (status?.phase === 'Pending' && now && metadata.annotations?.[restoredFrom])
+    return `it has no volume yet. ${howToGetEmpty}`
+  return then && then !== now
+    ? `it no longer has the volume ${then}, so its data is not that of the snapshot`
+    : undefined
+}

@@ -1,0 +1,73 @@
+import {
+  type AnyObject,
+  controllerOf,
+  historyTypes,
+  type Item,
+  isDefaultAccount,
+  nameOf,
+  nameOfOwner,
+  portable,
+  restoredFrom,
+  typeOf,
+} from './objects.ts'
+import { planCreation } from './plan-creation.ts'
+import { planExisting } from './plan-existing.ts'
+import type { RestoreFacts, Step } from './step.ts'
+
+/** What workloads read or depend on, in this order. */
+const inputs = [
+  'customresourcedefinition.apiextensions.k8s.io',
+  'namespace',
+  'serviceaccount',
+  'role.rbac.authorization.k8s.io',
+  'rolebinding.rbac.authorization.k8s.io',
+  'networkpolicy.networking.k8s.io',
+  'limitrange',
+  'resourcequota',
+  'secret',
+  'configmap',
+  'persistentvolumeclaim',
+  'service',
+]
+
+export const isInput = (object: AnyObject): boolean => inputs.includes(typeOf(object))
+
+/** Dependents come before their owners. A Deployment that found no ReplicaSet would start a new history. */
+function inOrder(items: readonly Item[]): Item[] {
+  const byUid = new Map(items.map(({ object }) => [object.metadata.uid, object]))
+  const depthOf = (object: AnyObject | undefined, seen: readonly AnyObject[] = []): number => {
+    if (!object || seen.includes(object)) return 0
+    const owners = (object.metadata.ownerReferences ?? []).map(({ uid }) => byUid.get(uid))
+    return 1 + Math.max(0, ...owners.map((owner) => depthOf(owner, [...seen, object])))
+  }
+  const rankOf = ({ object }: Item): number =>
+    isInput(object) ? inputs.indexOf(typeOf(object)) : Number.MAX_SAFE_INTEGER - depthOf(object)
+  return items.toSorted((one, other) => rankOf(one) - rankOf(other))
+}
+
+/** Decides what a restore does to each object, and in which order. Pure. */
+export function planRestore(facts: RestoreFacts): Step[] {
+  const isRestored = (name: string): boolean =>
+    facts.live.get(name)?.metadata.annotations?.[restoredFrom] !== undefined
+  return inOrder(facts.past).flatMap((item): Step[] => {
+    const { object: past } = item
+    const wanted = typeOf(past) === 'namespace' ? renamed(past, facts.namespace) : portable(past)
+    const live = facts.live.get(nameOf(wanted))
+    // Kubernetes creates this one in the namespace that an earlier run has created.
+    const isBlank =
+      isDefaultAccount(past) && isRestored(`namespace/${facts.namespace}`) && !isRestored(nameOf(past))
+    if (live && !isBlank) return [planExisting(item, wanted, live, facts.overwrites)]
+    const owner = controllerOf(past)
+    // Its owner has removed it on purpose.
+    const isOutdated = historyTypes.includes(typeOf(past)) && owner && facts.live.has(nameOfOwner(owner))
+    return isOutdated ? [] : [planCreation(item, wanted, facts)]
+  })
+}
+
+function renamed(namespace: AnyObject, name: string): AnyObject {
+  const { metadata, ...rest } = portable(namespace)
+  return {
+    ...rest,
+    metadata: { ...metadata, name, labels: { ...metadata.labels, 'kubernetes.io/metadata.name': name } },
+  }
+}

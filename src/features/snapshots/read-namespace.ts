@@ -1,0 +1,165 @@
+import { inBatches } from '../../base/batches.ts'
+import { messageOf } from '../../base/errors.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import type { ApiService } from '../../kube/api/objects.ts'
+import type { KeyValues } from '../../kube/etcd/key-values.ts'
+import {
+  type AnyObject,
+  apiVersionOf,
+  collectionOf,
+  type Item,
+  nameOf,
+  passingTypes,
+  pathOf,
+  type Resource,
+  rootOf,
+  typeOf,
+} from './objects.ts'
+import { keysNeededFor } from './open/read-etcd.ts'
+
+/** A snapshot, or a live cluster. */
+export interface Side {
+  api: KubeApi
+  /** Only a snapshot has it. */
+  etcd?: KeyValues
+}
+
+export interface Unreadable {
+  /** Such as `secret`, or the name of a group. */
+  type: string
+  reason: string
+}
+
+export interface Contents {
+  /** What the API stores in etcd, also outside of namespaces. */
+  resources: Resource[]
+  /** Undefined if there is no such namespace. */
+  namespace: AnyObject | undefined
+  items: Item[]
+  unreadable: Unreadable[]
+}
+
+/** On existing hosts, each connection is a session of SSH. */
+const requestsAtOnce = 4
+
+interface ResourceList {
+  resources: {
+    name: string
+    singularName?: string
+    shortNames?: string[]
+    kind: string
+    namespaced: boolean
+    verbs: string[]
+  }[]
+}
+
+export const typeOfResource = (resource: Resource): string =>
+  typeOf({ apiVersion: apiVersionOf(resource), kind: resource.kind })
+
+/** Aggregated APIs keep their objects elsewhere, so they are left out. A resource counts in its preferred version. */
+async function discover(api: KubeApi, unreadable: Unreadable[]): Promise<Resource[]> {
+  const { items } = await api.list<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices')
+  const aggregated = items.flatMap(({ spec }) => (spec?.service ? [`${spec.group}/${spec.version}`] : []))
+  const custom = items.flatMap(({ metadata, spec }) =>
+    metadata?.labels?.['kube-aggregator.kubernetes.io/automanaged'] === 'true' ? [spec?.group] : [],
+  )
+  const { groups } = await api.get<{ groups: { name: string; versions: { version: string }[] }[] }>('/apis')
+  const served = [{ name: '', versions: [{ version: 'v1' }] }, ...groups].flatMap(
+    ({ name: group, versions }) =>
+      versions.map(({ version }) => ({
+        group,
+        version,
+        apiVersion: [group, version].filter(Boolean).join('/'),
+      })),
+  )
+  const stored = served.filter(({ apiVersion }) => !aggregated.includes(apiVersion))
+  const lists = await inBatches(stored, requestsAtOnce, async ({ group, version, apiVersion }) => {
+    const { resources } = await api
+      .get<ResourceList>(rootOf(apiVersion))
+      .catch((error: unknown): ResourceList => {
+        unreadable.push({ type: group, reason: messageOf(error) })
+        return { resources: [] }
+      })
+    return resources
+      .filter(({ verbs }) => verbs.includes('list') && verbs.includes('create'))
+      .map(({ name: plural, kind, shortNames = [], namespaced }): Resource => {
+        const names = [plural, kind.toLowerCase(), ...shortNames]
+        return {
+          group,
+          version,
+          plural,
+          kind,
+          names,
+          isNamespaced: namespaced,
+          isCustom: custom.includes(group),
+        }
+      })
+  })
+  return [...Map.groupBy(lists.flat(), typeOfResource).values()].flatMap((same) => same.slice(0, 1))
+}
+
+/** Objects in lists lack their kind. */
+async function listed(api: KubeApi, resource: Resource, namespace: string): Promise<AnyObject[]> {
+  const objects: AnyObject[] = []
+  const type = { apiVersion: apiVersionOf(resource), kind: resource.kind }
+  await api.each<AnyObject>(collectionOf(resource, namespace), (object) =>
+    objects.push({ ...object, ...type }),
+  )
+  return objects
+}
+
+/**
+ * Custom resources are JSON in etcd, in the version that they were written in. The scratch apiserver could convert them
+ * only with a webhook. Empty if they are encrypted.
+ */
+async function stored(etcd: KeyValues, { group, plural }: Resource, namespace: string): Promise<AnyObject[]> {
+  const { items } = await etcd.range(`/registry/${group}/${plural}/${namespace}/`)
+  return items.every(({ value }) => value.startsWith('{')) ? items.map(({ value }) => JSON.parse(value)) : []
+}
+
+/** Reads all objects of a namespace. What cannot be read is listed as unreadable. */
+export async function readNamespace({ api, etcd }: Side, name: string): Promise<Contents> {
+  const unreadable: Unreadable[] = []
+  const namespace = await api.tryGet<AnyObject>(`/api/v1/namespaces/${name}`)
+  const resources = await discover(api, unreadable)
+  const wanted = resources.filter(
+    (one) => namespace && one.isNamespaced && !passingTypes.includes(typeOfResource(one)),
+  )
+  const lists = await inBatches(wanted, requestsAtOnce, async (resource): Promise<Item[]> => {
+    try {
+      const raw = etcd && resource.isCustom ? await stored(etcd, resource, name) : []
+      return (raw.length > 0 ? raw : await listed(api, resource, name)).map((object) => ({
+        resource,
+        object,
+      }))
+    } catch (error) {
+      const keys = etcd ? await keysNeededFor(etcd, `/registry/${resource.plural}/${name}/`) : []
+      const reason =
+        keys.length > 0
+          ? `they need the ${keys.join(', ')}; name its file with --encryption-config`
+          : messageOf(error)
+      unreadable.push({ type: typeOfResource(resource), reason })
+      return []
+    }
+  })
+  return { resources, namespace, items: lists.flat(), unreadable }
+}
+
+/** Reads these objects again in the version that the snapshot has, so that they can be compared. */
+export async function inVersionsOf(
+  api: KubeApi,
+  past: Contents,
+  live: Contents,
+  namespace: string,
+): Promise<Contents> {
+  const versions = new Map(past.items.map(({ object }) => [nameOf(object), object.apiVersion]))
+  const items = await inBatches(live.items, requestsAtOnce, async (item): Promise<Item> => {
+    const { resource, object } = item
+    const apiVersion = versions.get(nameOf(object)) ?? object.apiVersion
+    if (apiVersion === object.apiVersion) return item
+    const path = pathOf({ resource, object: { ...object, apiVersion } }, namespace)
+    // If that version is no longer served, the difference shows it.
+    return { resource, object: await api.get<AnyObject>(path).catch(() => object) }
+  })
+  return { ...live, items }
+}
