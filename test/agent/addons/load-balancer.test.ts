@@ -53,7 +53,9 @@ describe('addresses are given', () => {
   const leaving = service('a', 1, '10.0.0.5')
   leaving.metadata = { ...leaving.metadata, deletionTimestamp: '2026-01-01T00:01:00Z' }
   const external = service('x', 0, undefined, { type: 'ClusterIP', externalIPs: ['10.0.0.5'] })
+  const restored = { ...service('a', 1, '10.0.0.6'), status: {} }
   const cases: [string, Service[], string[], [string, string | undefined][]][] = [
+    ['again to a Service that was restored', [restored], [], [['a', '10.0.0.6']]],
     [
       'to the oldest first',
       [service('b', 2), service('a', 1)],

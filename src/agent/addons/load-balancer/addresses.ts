@@ -113,7 +113,9 @@ export function assignments(
   const fresh = waiting.map((service) => {
     const { loadBalancerIP: wanted, externalIPs: own = [] } = service.spec ?? {}
     const isFree = (one: string): boolean => !used.has(one) && (!external.has(one) || own.includes(one))
-    const address = pool.find((one) => isFree(one) && (!wanted || one === wanted))
+    // A Service that was restored without its status still has the annotation.
+    const former = pool.filter((one) => marksOf(service).includes(one))
+    const address = [...former, ...pool].find((one) => isFree(one) && (!wanted || one === wanted))
     if (address !== undefined) used.add(address)
     return { service, address }
   })
