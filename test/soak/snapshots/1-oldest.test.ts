@@ -18,9 +18,15 @@ beforeAll(async () => {
   const etcd = join(programRoot(await folderOf(etcdRecipe)), 'usr/bin/etcd')
   old = await startControlPlane({ apiserver, etcd })
   other = await startControlPlane({})
-  await old.api.create('/api/v1/nodes', { metadata: { name: 'one' }, status: { nodeInfo: { kubeletVersion: `v${version}` } } })
+  await old.api.create('/api/v1/nodes', {
+    metadata: { name: 'one' },
+    status: { nodeInfo: { kubeletVersion: `v${version}` } },
+  })
   await old.api.create('/api/v1/namespaces', { metadata: { name: 'shop' } })
-  await old.api.create('/api/v1/namespaces/shop/secrets', { metadata: { name: 'db' }, stringData: { password: 'swordfish' } })
+  await old.api.create('/api/v1/namespaces/shop/secrets', {
+    metadata: { name: 'db' },
+    stringData: { password: 'swordfish' },
+  })
   await old.kubectl('-n shop create deployment web --image=web:1')
   words = [await old.save('old.db'), `--encryption-config=${old.encryption}`]
 })
@@ -39,7 +45,8 @@ test('a snapshot of Kubernetes 1.32 with etcd 3.5 is opened by the nearest apise
 })
 
 test('another cluster needs --other-cluster', async () => {
-  const restore = (...more: string[]) => old.backup('restore', ...words, '-n', 'shop', '--yes', `--kubeconfig=${other.env.KUBECONFIG}`, ...more)
+  const restore = (...more: string[]) =>
+    old.backup('restore', ...words, '-n', 'shop', '--yes', `--kubeconfig=${other.env.KUBECONFIG}`, ...more)
 
   expect(await restore()).toMatchObject({ code: 2, err: expect.stringContaining('--other-cluster') })
   expect(await other.api.tryGet('/api/v1/namespaces/shop')).toBeUndefined()

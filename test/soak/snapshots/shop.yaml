@@ -7,7 +7,12 @@ items:
     kind: ServiceAccount
     metadata: { name: default, namespace: shop }
     imagePullSecrets: [{ name: registry }]
-  - { apiVersion: v1, kind: Secret, metadata: { name: db, namespace: shop }, stringData: { password: swordfish } }
+  - {
+      apiVersion: v1,
+      kind: Secret,
+      metadata: { name: db, namespace: shop },
+      stringData: { password: swordfish },
+    }
   - apiVersion: v1
     kind: Secret
     metadata: { name: token, namespace: shop, annotations: { kubernetes.io/service-account.name: default } }
@@ -16,18 +21,30 @@ items:
   - apiVersion: v1
     kind: Service
     metadata: { name: web, namespace: shop }
-    spec: { type: NodePort, clusterIP: 10.96.0.10, selector: { app: web }, ports: [{ port: 80, nodePort: 30010 }] }
+    spec:
+      {
+        type: NodePort,
+        clusterIP: 10.96.0.10,
+        selector: { app: web },
+        ports: [{ port: 80, nodePort: 30010 }],
+      }
   - apiVersion: v1
     kind: Service
     metadata: { name: old, namespace: shop }
-    spec: { type: NodePort, clusterIP: 10.96.0.11, selector: { app: web }, ports: [{ port: 80, nodePort: 30011 }] }
+    spec:
+      {
+        type: NodePort,
+        clusterIP: 10.96.0.11,
+        selector: { app: web },
+        ports: [{ port: 80, nodePort: 30011 }],
+      }
   - apiVersion: apps/v1
     kind: Deployment
     metadata: { name: web, namespace: shop }
     spec:
       strategy: { type: Recreate }
       selector: { matchLabels: { app: web } }
-      template: { metadata: { labels: { app: web } }, spec: { containers: [{ name: web, image: 'web:1' }] } }
+      template: { metadata: { labels: { app: web } }, spec: { containers: [{ name: web, image: "web:1" }] } }
   - apiVersion: v1
     kind: PersistentVolume
     metadata: { name: retained }
@@ -55,19 +72,26 @@ items:
     metadata: { name: db, namespace: shop }
     spec:
       selector: { matchLabels: { app: db } }
-      template: { metadata: { labels: { app: db } }, spec: { containers: [{ name: db, image: 'db:1' }] } }
+      template: { metadata: { labels: { app: db } }, spec: { containers: [{ name: db, image: "db:1" }] } }
       volumeClaimTemplates:
-        - { metadata: { name: data }, spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 1Gi } } } }
+        - {
+            metadata: { name: data },
+            spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 1Gi } } },
+          }
   - apiVersion: batch/v1
     kind: Job
     metadata: { name: migrate, namespace: shop }
-    spec: { template: { spec: { restartPolicy: Never, containers: [{ name: migrate, image: 'db:1' }] } } }
+    spec: { template: { spec: { restartPolicy: Never, containers: [{ name: migrate, image: "db:1" }] } } }
   - apiVersion: batch/v1
     kind: CronJob
     metadata: { name: report, namespace: shop }
     spec:
       schedule: 0 0 1 1 *
-      jobTemplate: { spec: { template: { spec: { restartPolicy: Never, containers: [{ name: report, image: 'db:1' }] } } } }
+      jobTemplate:
+        {
+          spec:
+            { template: { spec: { restartPolicy: Never, containers: [{ name: report, image: "db:1" }] } } },
+        }
   - apiVersion: apiextensions.k8s.io/v1
     kind: CustomResourceDefinition
     metadata: { name: widgets.example.com }
