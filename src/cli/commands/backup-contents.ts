@@ -196,17 +196,13 @@ function withSides<T>(
 }
 
 async function usersApi({ io }: Cli, { kubeconfig, context }: CompareOptions): Promise<KubeApi> {
-  const [{ kubeApi }, { readUserContext }, { kubeconfigFiles }] = await Promise.all([
+  const [{ kubeApi }, { readUserContext }, { userKubeconfigs }] = await Promise.all([
     import('../../kube/api/api.ts'),
     import('../../kube/api/user-kubeconfig.ts'),
-    import('../../state/pki/kubeconfig-file.ts'),
+    import('../user-kubeconfigs.ts'),
   ])
-  const files =
-    kubeconfig === undefined
-      ? kubeconfigFiles(io.env, io.env['KUBECONFIG'] ? '' : io.userHome())
-      : [resolve(io.cwd, kubeconfig)]
   const found = await readUserContext(
-    files,
+    userKubeconfigs(io, kubeconfig),
     context,
     'Name the live cluster with --kubeconfig and --context, or with --cluster.',
   )

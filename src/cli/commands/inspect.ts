@@ -48,25 +48,22 @@ async function printRole(cli: Cli, options: InspectOptions): Promise<void> {
 }
 
 async function inspect(cli: Cli, options: InspectOptions): Promise<void> {
-  const { env, cwd, userHome } = cli.io
+  const { env, cwd } = cli.io
   const [
     { inspectCluster },
     { inspectionExitCode, inspectionText },
-    { kubeconfigFiles },
+    { userKubeconfigs },
     { kubeconfigEntryName },
   ] = await Promise.all([
     import('../../features/inspect/inspect.ts'),
     import('../show-inspection.ts'),
-    import('../../state/pki/kubeconfig-file.ts'),
+    import('../user-kubeconfigs.ts'),
     import('../../state/pki/kubeconfig.ts'),
   ])
   const own = options.name === undefined ? undefined : kubeconfigEntryName(options.name)
   if (own && options.context && own !== options.context) throw givenTwice('contexts', own, options.context)
   const inspection = await inspectCluster({
-    files:
-      options.kubeconfig === undefined
-        ? kubeconfigFiles(env, env['KUBECONFIG'] ? '' : userHome())
-        : [resolve(cwd, options.kubeconfig)],
+    files: userKubeconfigs(cli.io, options.kubeconfig),
     context: options.context ?? own,
     exec: !!options.exec,
     assumed: options.assumeHa?.split(',').filter(Boolean) ?? [],
