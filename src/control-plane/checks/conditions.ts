@@ -7,7 +7,7 @@ import { pathOf } from '../../kube/trial/namespaces.ts'
 import { unwellConditions } from '../../kube/trial/nodes.ts'
 import { type ApiCheck, type CheckOutcome, passed, warned } from './check.ts'
 
-/** What Kubernetes itself reports about objects, whoever created them. The trial shows whether it does any harm. */
+/** What Kubernetes itself reports about any object. The trial shows whether it does any harm. */
 
 const mostNamed = 10
 const requestsAtOnce = 4
@@ -53,7 +53,7 @@ export const apiServices: ApiCheck = {
 const terminatingMs = ({ metadata }: Namespace): number =>
   Date.now() - Date.parse(metadata?.deletionTimestamp ?? '')
 
-/** Kubernetes deletes the pods first, and may set no condition while they last. Pure. */
+/** Kubernetes deletes the pods first, and may set no condition while they last. */
 function reasonsOf(namespace: Namespace, pods: readonly Pod[]): string[] {
   if (pods.length === 0) return [whyStuck(namespace)]
   if (terminatingMs(namespace) <= stuckAfterMs.withPods) return []

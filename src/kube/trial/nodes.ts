@@ -26,7 +26,7 @@ export interface TrialNode {
 /** Most conditions report a problem when they are true. These names say the opposite. */
 const isGoodIfTrue = (type: string): boolean => /(?<!Not)(Ready|Healthy|Available|IsVoter)$/.test(type)
 
-/** Every condition of a node that is not well, whoever set it. */
+/** Every condition of a node that is not well, including those of other programs. */
 export function unwellConditions(node: Node): string[] {
   const ready = condition(node, 'Ready')
   // If kubelet is silent, all of its conditions are unknown.

@@ -15,7 +15,7 @@ export const targetsAnnotation = 'holdfast.dev/targets'
 const payload = { annotation: 'holdfast.dev/payload', text: 'x'.repeat(4096) }
 
 /**
- * Serves the payload, and repeats each step until it passes. Whoever reads its log decides how long to wait. Each lookup
+ * Serves the payload, and repeats each step until it passes. The caller decides how long to wait. Each lookup
  * goes to any one of the DNS servers, so eight in a row have to work.
  */
 const script = `set -f; trap exit TERM; b=${busybox}

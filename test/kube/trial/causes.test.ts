@@ -35,7 +35,7 @@ test.each(cases)('%s', (_, seen, expected, words = '') => {
   expect(reason).toContain(words)
 })
 
-test('the groups that a namespace waits for are told apart', () => {
+test('it finds the API groups that a namespace waits for', () => {
   const stale = (api: string) => `${api}: stale GroupVersion discovery: ${api}`
   const reason = `namespace x is stuck: DiscoveryFailed: Discovery failed for some groups, 2 failing: unable to retrieve the complete list of server APIs: ${stale('custom.metrics.k8s.io/v1beta2')}, ${stale('metrics.k8s.io/v1beta1')}`
 
