@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 
 /**
  * Total CPU seconds used on this host since boot. The same work takes more of them on a busy shared host, which
@@ -14,3 +14,64 @@ export function processorSeconds(stat = readFileSync('/proc/stat', 'utf8')): num
 
 /** `USER_HZ`, which Linux shows to programs on every architecture that this runs on. */
 const ticksPerSecond = 100
+
+/** Holdfast's own processes all run on Node: the command, the local cloud, the agents and their children. */
+export const ownProgram = 'Holdfast'
+
+const sampleEveryMs = 500
+
+/**
+ * Runs `action`, and returns the CPU seconds that each program on this host used meanwhile, without the bench itself.
+ * What a process does after its last sample is missed.
+ */
+export async function secondsByProgram(action: () => Promise<unknown>): Promise<Map<string, number>> {
+  const before = sample()
+  const latest = new Map(before)
+  const update = (): void => {
+    for (const [key, seen] of sample()) latest.set(key, seen)
+  }
+  const timer = setInterval(update, sampleEveryMs)
+  await action().finally(() => clearInterval(timer))
+  update()
+  const used = new Map<string, number>()
+  for (const [key, { program, seconds }] of latest)
+    used.set(program, (used.get(program) ?? 0) + seconds - (before.get(key)?.seconds ?? 0))
+  return used
+}
+
+/** By ID and start time, because IDs are used again. */
+function sample(): Map<string, { program: string; seconds: number }> {
+  const found = new Map<string, { program: string; seconds: number }>()
+  for (const pid of readdirSync('/proc').filter((name) => Number(name) > 0 && Number(name) !== process.pid)) {
+    try {
+      const [, name = '', rest = ''] = /\((.*)\) (.*)/.exec(readFileSync(`/proc/${pid}/stat`, 'utf8')) ?? []
+      const fields = rest.split(' ')
+      const program =
+        process.env.DETAIL && name === 'MainThread'
+          ? readFileSync(`/proc/${pid}/cmdline`, 'utf8')
+              .split('\0')
+              .filter((w) => !w.startsWith('-'))
+              .slice(1, 3)
+              .join(' ')
+              .slice(-30)
+          : name === 'MainThread'
+            ? ownProgram
+            : name
+      found.set(`${pid} ${fields[19]}`, {
+        program,
+        seconds: (Number(fields[11]) + Number(fields[12])) / ticksPerSecond,
+      })
+    } catch {
+      // It has ended.
+    }
+  }
+  return found
+}
+
+/** The five programs that used most, as a line for people. */
+export const busiest = (used: ReadonlyMap<string, number>): string =>
+  [...used]
+    .sort(([, a], [, b]) => b - a)
+    .slice(0, 25)
+    .map(([program, seconds]) => `${program} ${seconds.toFixed(1)} s`)
+    .join(', ')

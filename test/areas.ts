@@ -1,51 +1,71 @@
-import { existsSync, readdirSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 
-/** Files of test/e2e in one area of the soak, without `.test.ts`. An area takes at most 30 minutes. */
+/** An area of the soak takes about half an hour at most. Its files run in the order of their paths. */
 interface Area {
-  /** `npm test` leaves these out. */
+  /** Folders of test/soak. Any other folder there is an area of its own. */
+  folders?: string[]
+  /** Files of test/e2e, without `.test.ts`, that `npm test` leaves out. */
   only?: string[]
   /** `npm test` runs these too, without their cases that depend on `isSoak`. */
   also?: string[]
 }
 
 const listed: Record<string, Area> = {
-  assets: { only: ['assets-bundle', 'interrupt'] },
   aws: { only: ['aws-cluster'] },
-  'aws-master': { only: ['aws-master'] },
-  changes: { only: ['05-certificates', '09-workers', '12-five-masters'], also: ['10-changes'] },
-  commands: {
-    only: ['03-figures', '07-components', '09-network-policies'],
-    also: ['02-verbs', '04-addons', '05-etcd-maintenance', 'haproxy'],
+  'aws-account': { folders: ['aws-docs', 'aws-self-test'] },
+  'aws-master': { folders: ['aws-lost-zone'], only: ['aws-master'] },
+  backups: { folders: ['backups', 'backups-machines'] },
+  changes: {
+    only: ['05-certificates', '09-workers', '10-changes', '12-five-masters', '13-upgrade'],
+    also: ['01-upgrade'],
   },
-  drills: { also: ['04-drills'] },
-  etcd: { only: ['etcd-damaged-data', 'etcd-forgotten-member', 'etcd-quota'] },
+  charts: { folders: ['charts', 'cilium'] },
+  commands: {
+    folders: ['watching'],
+    only: ['03-figures', '04-page', '07-components', '09-network-policies'],
+    also: ['02-verbs', '04-addons', '04-support-bundle', '05-etcd-maintenance', 'haproxy'],
+  },
+  computers: { folders: ['assets', 'computers'], only: ['assets-bundle', 'interrupt'] },
+  drills: { folders: ['drills'], also: ['04-drills'] },
+  fleet: { folders: ['fleet', 'fleet-changes', 'fleet-data'] },
+  'fleet-clouds': { folders: ['fleet-aws', 'fleet-hosts'] },
   healing: {
-    only: ['05-processes-killed', '06-reboots', '07-events-down', '08-wrong-volumes'],
+    only: [
+      '05-processes-killed',
+      '06-reboots',
+      '07-events-down',
+      '08-wrong-volumes',
+      '10-host-reboot',
+      '11-up-killed',
+    ],
     also: ['04-kill-masters'],
   },
-  'hosts-changes': { also: ['hosts'] },
-  'hosts-create': { only: ['hosts-create'] },
+  'hosts-changes': { folders: ['hosts-clients'], also: ['hosts'] },
+  'hosts-create': { folders: ['hosts-installed'], only: ['hosts-create'] },
   'hosts-faults': { only: ['hosts-faults'] },
-  package: { only: ['cdk-package'], also: ['package'] },
-  recovery: { only: ['14-recovery-killed'], also: ['13-recover'] },
-  up: { only: ['10-host-reboot', '11-up-killed'] },
-  upgrade: { only: ['13-upgrade'] },
-  watching: { only: ['04-page'], also: ['04-support-bundle'] },
+  'hosts-healing': { folders: ['hosts-healing', 'power'] },
+  'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
+  'lived-in': { folders: ['joining', 'lived-in'] },
+  package: { folders: ['package'], only: ['cdk-package'], also: ['package'] },
+  recovery: { only: ['14-recovery-killed', 'etcd-damaged-data', 'etcd-forgotten-member', 'etcd-quota'] },
+  repair: { folders: ['repair', 'replacing'] },
 }
 
 const paths = (names: string[] = []): string[] => names.map((name) => `test/e2e/${name}.test.ts`)
 
-const soakFolder = join(import.meta.dirname, 'soak')
-const folders = existsSync(soakFolder) ? readdirSync(soakFolder) : []
+const taken = Object.values(listed).flatMap(({ folders = [] }) => folders)
+const unlisted = readdirSync(join(import.meta.dirname, 'soak'))
+  .filter((folder) => !taken.includes(folder))
+  .map((folder): [string, Area] => [folder, { folders: [folder] }])
 
-/** The files of each area: those listed above, and those in test/soak/AREA. */
+/** The files of each area. */
 export const areas: Record<string, string[]> = Object.fromEntries(
-  [...new Set([...Object.keys(listed), ...folders])]
-    .sort()
-    .map((name) => [
+  [...Object.entries(listed), ...unlisted]
+    .sort(([one], [other]) => one.localeCompare(other))
+    .map(([name, { folders = [], only, also }]) => [
       name,
-      [...paths(listed[name]?.only), ...paths(listed[name]?.also), `test/soak/${name}/**/*.test.ts`],
+      [...paths(only), ...paths(also), ...folders.map((folder) => `test/soak/${folder}/**/*.test.ts`)],
     ]),
 )
 

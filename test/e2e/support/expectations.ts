@@ -1,4 +1,5 @@
 import { expect } from 'vitest'
+import { componentVersions } from '../../../src/assets/versions.ts'
 import { get, nodes, type Target } from './client.ts'
 import { machinesOf, members } from './machines.ts'
 import { isSoak } from './place.ts'
@@ -51,3 +52,15 @@ export async function votersOf(etcd: 'main' | 'events'): Promise<Map<string, str
   )
   return new Map(first.map(({ name, id }) => [name, id]))
 }
+
+/** Agents remove a former worker's node, and then replace kube-proxy and CoreDNS. */
+export const everythingHasVersion = (target: Target, version: string): Promise<void> =>
+  eventually(`everything has version ${version}`, 60_000, async () => {
+    const imageOf = async (path: string) =>
+      (await get(target, `/apis/apps/v1/namespaces/kube-system/${path}`)).spec.template.spec.containers[0]
+        .image
+    const kubelets = (await nodes(target)).map(({ status }) => status.nodeInfo.kubeletVersion)
+    expect(new Set(kubelets)).toEqual(new Set([`v${version}`]))
+    expect(await imageOf('daemonsets/kube-proxy')).toMatch(`:v${version}`)
+    expect(await imageOf('deployments/coredns')).toMatch(`:v${componentVersions(version).coredns}`)
+  })

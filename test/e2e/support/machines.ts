@@ -135,3 +135,5 @@ async function idsSaid(machine: Pick<Machine, 'id'>, etcd: EtcdName) {
   }
   return { cluster: field('ClusterID'), member: field('MemberID'), leader: field('Leader') }
 }
+
+export const idsOf = async (role: 'master' | 'node') => (await machinesOf(role)).map(({ id }) => id)

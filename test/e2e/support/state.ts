@@ -1,4 +1,5 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { kubernetes } from '../../../src/base/constants.ts'
 import { holdfast, type Ran } from './holdfast.ts'
 import type { HostState } from './host-state.ts'
 import { lastWords } from './last-words.ts'
@@ -33,17 +34,21 @@ export const upWords = [
   '5m',
 ]
 
+/** `npm test` creates the shared cluster with it, and upgrades it. */
+export const [formerVersion] = kubernetes.supportedVersions
+
 let isUsedByThisFile = false
 
 /**
  * The cluster that all files share, with what users put into theirs. The first file that needs it creates it, so each
  * file can also run alone. Later files wait until it is healthy.
+ * @param version of Kubernetes, if this call creates the cluster
  */
-export async function sharedCluster(): Promise<State> {
+export async function sharedCluster(version: string = kubernetes.defaultVersion): Promise<State> {
   if (!existsSync(stateFile)) throw new Error('the global setup did not run')
   const state = readState()
   if (!state.up) {
-    const up = await holdfast(upWords, 600_000)
+    const up = await holdfast([...upWords, '--kubernetes-version', version], 600_000)
     writeState({ ...state, up })
     if (up.code !== 0) throw new Error(`up ended with ${up.code ?? 'a signal'}:\n${up.err}${up.out}`)
   } else await mustBeWell()
