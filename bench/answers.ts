@@ -1,5 +1,3 @@
-import { join } from 'node:path'
-import { architecture } from '../src/assets/architecture.ts'
 import { resolveHome } from '../src/base/system/home.ts'
 import { cachedKubectl } from '../src/operations/access/kubectl.ts'
 import { type Figure, type Measurement, median } from './measurement.ts'
@@ -9,11 +7,8 @@ export const answers: Measurement = {
   name: 'answers',
   title: 'Answers of the executable, beside kubectl',
   async run(bench) {
-    const system = `linux-${architecture()}`
-    const release = join(import.meta.dirname, '../scripts/release.ts')
-    await bench.program([process.execPath, release, '--out', bench.folder, system])
     await bench.ensureCluster()
-    const holdfast = join(bench.folder, `holdfast-${system}`)
+    const holdfast = bench.executable
     const timed = (name: string, command: string[], atMost?: number) => ({
       name,
       command,
@@ -25,7 +20,7 @@ export const answers: Measurement = {
       timed('`get machines`', [holdfast, 'get', 'machines', bench.cluster], 4),
       timed('`validate --quick`', [holdfast, 'validate', 'cluster', bench.cluster, '--quick'], 6),
     ]
-    // The first round unpacks the executable and fills the caches.
+    // The first round fills the caches.
     for (let round = 0; round <= bench.rounds; round += 1)
       for (const { command, values } of [kubectl, ...ours]) {
         const { seconds } = await bench.program(command)

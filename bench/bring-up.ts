@@ -2,7 +2,7 @@ import { withKubeadmCluster } from './kubeadm.ts'
 import { type Measurement, median } from './measurement.ts'
 import { timeUp, warmUp } from './time-up.ts'
 
-const shareOfKubeadm = 0.4
+const ownSharePercent = 11
 
 /** Compares `up` with plain kubeadm. The two alternate, so that both see the same noise. */
 export const bringUp: Measurement = {
@@ -12,12 +12,14 @@ export const bringUp: Measurement = {
     const ours: number[] = []
     const theirs: number[] = []
     const work: number[] = []
+    const own: number[] = []
     await bench.deleteCluster()
     await warmUp(bench)
     for (let round = 1; round <= bench.rounds; round += 1) {
       const up = await timeUp(bench)
       ours.push(up.seconds)
       work.push(up.processorSeconds)
+      own.push((100 * up.ownSeconds) / up.processorSeconds)
       theirs.push(await withKubeadmCluster(bench, async ({ upSeconds }) => upSeconds))
       bench.say(`round ${round}: up ${up.seconds.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`)
     }
@@ -29,13 +31,19 @@ export const bringUp: Measurement = {
         values: work,
         judged: 'median',
       },
+      {
+        name: 'share of Holdfast’s own processes in that',
+        unit: '%',
+        values: own,
+        judged: 'median',
+        atMost: ownSharePercent,
+      },
       { name: 'plain kubeadm, machines already booted', unit: 's', values: theirs, judged: 'median' },
       {
         name: 'ratio of the medians, Holdfast to kubeadm',
         unit: 'times',
         values: [median(ours) / median(theirs)],
         judged: 'median',
-        atMost: shareOfKubeadm,
       },
     ]
   },

@@ -13,13 +13,14 @@ import { fleet } from './fleet.ts'
 import { fleetLoop } from './fleet-loop.ts'
 import { hostsHealing } from './hosts-healing.ts'
 import { hostsScale } from './hosts-scale.ts'
+import { idle } from './idle.ts'
 import { inspect, inspectLarge } from './inspect.ts'
 import { kills, killsWithVolumes } from './kills.ts'
 import { largeBackups } from './large-backups.ts'
 import { largeCluster } from './large-cluster.ts'
 import type { Measurement } from './measurement.ts'
 import { metrics } from './metrics.ts'
-import { openBench } from './open-bench.ts'
+import { buildExecutable, openBench } from './open-bench.ts'
 import { page } from './page.ts'
 import { recovery } from './recovery.ts'
 import { replacement } from './replacement.ts'
@@ -38,6 +39,7 @@ import { upgrade } from './upgrade.ts'
 /** In this order, so that the idle cluster is measured before anything is killed. */
 const measurements: readonly Measurement[] = [
   bringUp,
+  idle,
   agent,
   answers,
   inspect,
@@ -91,7 +93,13 @@ async function main(): Promise<number> {
     process.stderr.write(unknown.length > 0 ? `There is no ${unknown.join(', ')}.\n\n${usage}` : usage)
     return 2
   }
-  const bench = await openBench({ folder: flags.folder, rounds, idleSeconds: Number(flags.idle) })
+  const { folder } = flags
+  const bench = await openBench({
+    folder,
+    executable: buildExecutable(folder),
+    rounds,
+    idleSeconds: Number(flags.idle),
+  })
   const file = join(flags.out ?? import.meta.dirname, 'results.json')
   const docs = join(import.meta.dirname, '..', 'docs')
   const text = await readFile(join(docs, 'measurements.md'), 'utf8')

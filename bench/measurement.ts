@@ -30,7 +30,9 @@ export interface Bench {
   /** How long each timed `up` of this run took. */
   upSeconds: number[]
   say(text: string): void
-  /** Runs the product by its start script, under the bench's own home. */
+  /** The released executable for this computer. */
+  executable: string
+  /** Runs it under the bench's own home. */
   holdfast(args: readonly string[], options?: { timeoutMs?: number; mayFail?: boolean }): Promise<CommandRun>
   /** Runs another program with the same home and kubeconfig. */
   program(command: readonly string[]): Promise<CommandRun>

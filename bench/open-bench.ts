@@ -1,20 +1,29 @@
-import { spawn } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { mkdir } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { architecture } from '../src/assets/architecture.ts'
 import type { Bench, CommandRun } from './measurement.ts'
 import { upArguments } from './time-up.ts'
 
-const startScript = fileURLToPath(new URL('../holdfast', import.meta.url))
+/** Builds the release's executable for this computer, and returns its path. */
+export function buildExecutable(folder: string): string {
+  const system = `linux-${architecture()}`
+  const release = join(import.meta.dirname, '../scripts/release.ts')
+  execFileSync(process.execPath, [release, '--out', folder, system], {
+    stdio: ['ignore', 'ignore', 'inherit'],
+  })
+  return join(folder, `holdfast-${system}`)
+}
 
 /** A bench with a home and a kubeconfig of its own; the assets' cache is the user's, so that it is warm. */
 export async function openBench(options: {
   folder: string
+  executable: string
   rounds: number
   idleSeconds: number
   cluster?: string
 }): Promise<Bench> {
-  const { folder } = options
+  const { folder, executable } = options
   await mkdir(folder, { recursive: true, mode: 0o700 })
   const env: NodeJS.ProcessEnv = {
     ...process.env,
@@ -32,7 +41,7 @@ export async function openBench(options: {
       `\`${[basename(command[0] ?? ''), ...command.slice(1, 5)].join(' ')}\` ended with ${run.exitCode}: ${(run.stderr || run.stdout).trim().slice(-1500)}`,
     )
   }
-  const holdfast: Bench['holdfast'] = (args, limits) => program([startScript, ...args], limits)
+  const holdfast: Bench['holdfast'] = (args, limits) => program([executable, ...args], limits)
   let up = false
   return {
     rounds: options.rounds,
@@ -40,9 +49,10 @@ export async function openBench(options: {
     upSeconds: [],
     folder,
     cluster,
+    executable,
     holdfast,
     program,
-    start: (args) => spawn(startScript, args, { env, stdio: ['ignore', 'pipe', 'inherit'] }),
+    start: (args) => spawn(executable, args, { env, stdio: ['ignore', 'pipe', 'inherit'] }),
     say: (text) => void process.stderr.write(`${text}\n`),
     async ensureCluster() {
       if (!up) await holdfast(upArguments(cluster), { timeoutMs: 3_600_000 })

@@ -46,17 +46,7 @@ function sample(): Map<string, { program: string; seconds: number }> {
     try {
       const [, name = '', rest = ''] = /\((.*)\) (.*)/.exec(readFileSync(`/proc/${pid}/stat`, 'utf8')) ?? []
       const fields = rest.split(' ')
-      const program =
-        process.env.DETAIL && name === 'MainThread'
-          ? readFileSync(`/proc/${pid}/cmdline`, 'utf8')
-              .split('\0')
-              .filter((w) => !w.startsWith('-'))
-              .slice(1, 3)
-              .join(' ')
-              .slice(-30)
-          : name === 'MainThread'
-            ? ownProgram
-            : name
+      const program = name === 'MainThread' ? ownProgram : name
       found.set(`${pid} ${fields[19]}`, {
         program,
         seconds: (Number(fields[11]) + Number(fields[12])) / ticksPerSecond,
@@ -68,10 +58,13 @@ function sample(): Map<string, { program: string; seconds: number }> {
   return found
 }
 
-/** The five programs that used most, as a line for people. */
+export const total = (used: ReadonlyMap<string, number>): number =>
+  [...used.values()].reduce((a, b) => a + b, 0)
+
+/** The programs that used most, as a line for people. */
 export const busiest = (used: ReadonlyMap<string, number>): string =>
   [...used]
     .sort(([, a], [, b]) => b - a)
-    .slice(0, 25)
+    .slice(0, 12)
     .map(([program, seconds]) => `${program} ${seconds.toFixed(1)} s`)
     .join(', ')

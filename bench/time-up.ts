@@ -1,5 +1,5 @@
 import type { Bench } from './measurement.ts'
-import { processorSeconds } from './processor.ts'
+import { busiest, ownProgram, processorSeconds, secondsByProgram } from './processor.ts'
 import { quietDisk } from './quiet-disk.ts'
 
 export const upArguments = (cluster: string): string[] => [
@@ -15,14 +15,20 @@ export async function warmUp(bench: Bench): Promise<void> {
 }
 
 /** Creates the cluster, which must not exist, and deletes it again. The time is also added to `bench.upSeconds`. */
-export async function timeUp(bench: Bench): Promise<{ seconds: number; processorSeconds: number }> {
+export async function timeUp(
+  bench: Bench,
+): Promise<{ seconds: number; processorSeconds: number; ownSeconds: number }> {
   await quietDisk()
   const before = processorSeconds()
-  const { seconds } = await bench.holdfast(upArguments(bench.cluster))
+  let seconds = 0
+  const used = await secondsByProgram(async () => {
+    seconds = (await bench.holdfast(upArguments(bench.cluster))).seconds
+  })
   const work = processorSeconds() - before
+  bench.say(`up: ${busiest(used)}`)
   await bench.deleteCluster()
   bench.upSeconds.push(seconds)
-  return { seconds, processorSeconds: work }
+  return { seconds, processorSeconds: work, ownSeconds: used.get(ownProgram) ?? Number.NaN }
 }
 
 /** Bounds are ratios to `up` in the same run, so it is timed now if no earlier measurement did. */

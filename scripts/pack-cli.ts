@@ -1,4 +1,4 @@
-import { readFile, writeFile } from 'node:fs/promises'
+import { copyFile, readFile, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { build, type Plugin } from 'esbuild'
 
@@ -17,12 +17,15 @@ const __metaOf = (path) => {
 /** Puts the several hundred modules of the command line into one file, which loads much sooner. */
 export async function bundleCli(lib: string): Promise<void> {
   const folder = join(lib, 'cli')
+  const outfile = join(folder, 'start.cjs')
   const plugin: Plugin = {
     name: 'lib',
     setup({ onResolve, onLoad }) {
       onResolve({ filter: /^[^./]/ }, ({ path }) =>
         bundledPackages.test(path) ? undefined : { external: true },
       )
+      // zod's messages in other languages are a tenth of the file, and nothing chooses them.
+      onLoad({ filter: /zod\/v4\/locales\/index\.js$/ }, () => ({ contents: '' }))
       onLoad({ filter: /\.js$/ }, async ({ path }) => {
         if (!path.startsWith(`${lib}/`)) return undefined
         const meta = `__metaOf(${JSON.stringify(relative(folder, path))})`
@@ -37,7 +40,7 @@ export async function bundleCli(lib: string): Promise<void> {
   }
   await build({
     entryPoints: [join(folder, 'start.js')],
-    outfile: join(folder, 'start.cjs'),
+    outfile,
     absWorkingDir: lib,
     bundle: true,
     platform: 'node',
@@ -49,11 +52,11 @@ export async function bundleCli(lib: string): Promise<void> {
     banner: { js: `'use strict'${metaOf}` },
     plugins: [plugin],
   })
+  const bundle = await readFile(outfile, 'utf8')
   // It would load a second copy of the modules, whose errors are of other classes.
-  const [computed] = /\bimport\((?!").*/.exec(await readFile(join(folder, 'start.cjs'), 'utf8')) ?? []
+  const [computed] = /\bimport\((?!").*/.exec(bundle) ?? []
   if (computed) throw new Error(`An import with a computed name was not bundled: ${computed}`)
-  await writeFile(
-    join(folder, 'start.js'),
-    "import { createRequire } from 'node:module'\ncreateRequire(import.meta.url)('./start.cjs')\n",
-  )
+  // A script cannot import anything by itself.
+  await writeFile(outfile, bundle.replaceAll(/(?<![\w.$])import\("/g, '__import("'))
+  await copyFile(join(import.meta.dirname, 'start-bundle.js'), join(folder, 'start.js'))
 }

@@ -15,6 +15,7 @@ import { runningAs } from './process.ts'
 import type { EtcdSeat } from './seat.ts'
 
 const busyPauseMs = 150
+const votingPauseMs = 600
 const foundingPauseMs = 300
 const imagePauseMs = 1_000
 const idlePauseMs = 10_000
@@ -97,7 +98,8 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
         )
         await sleep(busyPauseMs * 2)
       }
-      await sleep(busyPauseMs)
+      // Only a member that does not vote yet has an apiserver waiting for it.
+      await sleep(votes && wasIdle ? votingPauseMs : busyPauseMs)
       if (isIdle) await rest()
       isWoken = false
     }

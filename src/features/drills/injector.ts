@@ -1,6 +1,6 @@
 import { extname, join } from 'node:path'
 import { agentFiles, parseTaskAnswer } from '../../agent/tasks/protocol.ts'
-import { bundleAgent } from '../../assets/agent-bundle.ts'
+import { cachedAgent } from '../../assets/agent-cache.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { checked } from '../../base/format.ts'
 import { number, struct } from '../../base/shape.ts'
@@ -26,7 +26,7 @@ const timeoutMs = 120_000
 export function openInjector(agents: Pick<MachineAgents, 'agentHost'>, cache: string): Injector {
   let bundle: Promise<{ path: string }> | undefined
   async function ask(machine: string, task: 'start' | 'stop', order?: FaultOrder): Promise<unknown> {
-    bundle ??= bundleAgent(entry, cache)
+    bundle ??= cachedAgent(entry, cache)
     const host = await agents.agentHost(machine)
     await host.upload((await bundle).path, faultFiles.program)
     const input = JSON.stringify(order ?? null)

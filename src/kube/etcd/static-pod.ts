@@ -46,7 +46,8 @@ export function renderEtcdPod(pod: EtcdPod): string {
             requests: { cpu: etcd === 'main' ? '200m' : '100m', memory: etcd === 'main' ? '100Mi' : '50Mi' },
           },
           livenessProbe: { ...probe('/livez'), failureThreshold: 8, periodSeconds: 10, timeoutSeconds: 15 },
-          readinessProbe: { ...probe('/readyz'), failureThreshold: 3, periodSeconds: 1, timeoutSeconds: 15 },
+          // Each probe is a round of consensus, and no Service depends on it.
+          readinessProbe: { ...probe('/readyz'), failureThreshold: 3, periodSeconds: 5, timeoutSeconds: 15 },
           startupProbe: { ...probe('/livez'), failureThreshold: 240, periodSeconds: 1, timeoutSeconds: 15 },
           volumeMounts: [
             { name: 'data', mountPath: pod.member.dataDir },

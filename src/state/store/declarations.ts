@@ -21,6 +21,14 @@ export function refuseNewerDeclaration(text: string, where: string): void {
   refuseNewer(where, Number(version))
 }
 
+const parsed = new Map<string, { text: string; value: unknown }>()
+
+/** Agents read the same declarations every few seconds, and parsing YAML takes long. */
+function parseOnce(text: string, key: string): unknown {
+  if (parsed.get(key)?.text !== text) parsed.set(key, { text, value: parse(text) })
+  return structuredClone(parsed.get(key)?.value)
+}
+
 const etcd = object<EtcdSpec>({ volumeSizeGib: number, quotaBytes: number })
 
 const addons = object<ClusterSpec['spec']['addons']>({
@@ -58,11 +66,11 @@ const group = objectWith<InstanceGroupSpec>({
  */
 export function parseStoredCluster(text: string, key: string): ClusterSpec {
   refuseNewerDeclaration(text, key)
-  return checked(cluster, parse(text), key)
+  return checked(cluster, parseOnce(text, key), key)
 }
 
 /** The same for `CLUSTER/groups/NAME.yaml`. */
 export function parseStoredGroup(text: string, key: string): InstanceGroupSpec {
   refuseNewerDeclaration(text, key)
-  return checked(group, parse(text), key)
+  return checked(group, parseOnce(text, key), key)
 }

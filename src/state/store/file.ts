@@ -1,4 +1,5 @@
-import { open, opendir, readdir, readFile, rename, rmdir, unlink } from 'node:fs/promises'
+import { readFileSync } from 'node:fs'
+import { open, opendir, readdir, rename, rmdir, unlink } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { HoldfastError, ignoreErrno, isErrno } from '../../base/errors.ts'
@@ -53,7 +54,7 @@ export function openFileStore(place: string): StateStore {
   }
 
   const read = async (path: string): Promise<Stored | undefined> => {
-    const bytes = await readIfThere(path)
+    const bytes = readIfThere(path)
     if (bytes) {
       const record = decodeRecord(path, bytes)
       wasUsed = true
@@ -112,7 +113,7 @@ export function openFileStore(place: string): StateStore {
     delete: (key, condition) => {
       assertKey(key)
       return guarded(async () => {
-        if (!condition && !(await readIfThere(fileOf(key)))) return
+        if (!condition && !readIfThere(fileOf(key))) return
         await exclusively(async () => {
           const found = (await read(fileOf(key)))?.revision
           checkCondition(key, found, condition)
@@ -148,9 +149,15 @@ async function walk(root: string, folder: string, found: string[]): Promise<void
   }
 }
 
-async function readIfThere(path: string): Promise<Buffer | undefined> {
-  // A folder with that name is not a key either: `a` next to `a/b`.
-  return await readFile(path).catch(ignoreErrno('ENOENT', 'ENOTDIR', 'EISDIR'))
+function readIfThere(path: string): Buffer | undefined {
+  try {
+    // Records are small, and handing their four system calls to other threads takes longer than the calls.
+    return readFileSync(path)
+  } catch (error) {
+    // A folder with that name is not a key either: `a` next to `a/b`.
+    if (isErrno(error, 'ENOENT', 'ENOTDIR', 'EISDIR')) return undefined
+    throw error
+  }
 }
 
 /** A store that does not exist yet is empty. A file in its place, or above it, is a mistake. */

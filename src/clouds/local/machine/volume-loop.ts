@@ -16,13 +16,13 @@ export interface LoopDevice {
 }
 
 /** @throws if they cannot be read, because a volume without a device would count as free. */
-async function loopDevices(): Promise<LoopDevice[]> {
+export async function loopDevices(): Promise<LoopDevice[]> {
   const devices: LoopDevice[] = []
   for (const name of await readdir('/sys/block')) {
     if (!name.startsWith('loop')) continue
     const file = await readIfThere(`/sys/block/${name}/loop/backing_file`)
-    const number = await readIfThere(`/sys/block/${name}/dev`)
-    if (file === '' || number === '') continue
+    const number = file && (await readIfThere(`/sys/block/${name}/dev`))
+    if (number === '') continue
     const [major = 0, minor = 0] = number.trim().split(':').map(Number)
     // The kernel appends this if the file was removed while in use.
     devices.push({
@@ -36,12 +36,12 @@ async function loopDevices(): Promise<LoopDevice[]> {
 }
 
 /** Finds a file's loop device by the file, because device numbers change. */
-export async function loopOf(file: string): Promise<LoopDevice | undefined> {
+export async function loopOf(file: string, among?: readonly LoopDevice[]): Promise<LoopDevice | undefined> {
   // The kernel keeps the name of a file that was removed while in use.
   const real = await realpath(file).catch(async () =>
     join(await realpath(dirname(file)).catch(() => dirname(file)), basename(file)),
   )
-  return (await loopDevices()).find((device) => device.file === real)
+  return (among ?? (await loopDevices())).find((device) => device.file === real)
 }
 
 /** Returns the file's loop device and creates it if necessary. A file never has two. */

@@ -10,7 +10,7 @@ import { until } from '../../../base/until.ts'
 import { localPaths } from '../records/records.ts'
 import type { LocalMachine, LocalVolume } from '../types.ts'
 import { findMachines, initPid } from './machine.ts'
-import { ensureLoop, freeLoop, isFree, type LoopDevice, loopOf } from './volume-loop.ts'
+import { ensureLoop, freeLoop, isFree, type LoopDevice, loopDevices, loopOf } from './volume-loop.ts'
 
 const gib = 1024 ** 3
 /** The kernel removes a killed machine's mounts a moment after its processes. */
@@ -104,13 +104,14 @@ export async function attachments(
   machines: readonly LocalMachine[],
 ): Promise<Map<string, string>> {
   const held = new Map<string, string>()
+  const loops = await loopDevices()
   for (const machine of machines) {
     const pid = machine.cluster === cluster ? await initPid(machine) : undefined
     if (pid === undefined) continue
     for (const name of await readdir(`/proc/${pid}/root/dev`).catch(() => [])) {
       if (!name.startsWith(nodePrefix)) continue
       const volumeId = name.slice(nodePrefix.length)
-      const loop = await loopOf(volumeFile(home, { cluster, id: volumeId }))
+      const loop = await loopOf(volumeFile(home, { cluster, id: volumeId }), loops)
       const node = await lstat(`/proc/${pid}/root/dev/${name}`).catch(() => undefined)
       if (loop && node && isNodeOf(node, loop)) held.set(volumeId, machine.id)
     }

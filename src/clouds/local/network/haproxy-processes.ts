@@ -1,14 +1,14 @@
-import { stat } from 'node:fs/promises'
+import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { allPids, identityOf, type ProcessIdentity } from '../../../base/exec/process.ts'
 
 /** Finds HAProxy by its root folder. Only root can start a process there, but anybody can use its name. */
 export async function haproxiesIn(root: string): Promise<ProcessIdentity[]> {
   // HAProxy changes to the second folder after reading its configuration.
-  const places = await Promise.all([root, join(root, 'empty')].map(placeOf))
+  const places = [root, join(root, 'empty')].map(placeOf)
   const found: ProcessIdentity[] = []
   for (const pid of await allPids()) {
-    const inside = await placeOf(`/proc/${pid}/root`)
+    const inside = placeOf(`/proc/${pid}/root`)
     const identity = inside !== undefined && places.includes(inside) && (await identityOf(pid))
     if (identity) found.push(identity)
   }
@@ -16,8 +16,11 @@ export async function haproxiesIn(root: string): Promise<ProcessIdentity[]> {
 }
 
 /** Another mount namespace can have the same path, but not the same inode. */
-const placeOf = (path: string): Promise<string | undefined> =>
-  stat(path).then(
-    ({ dev, ino }) => `${dev}:${ino}`,
-    () => undefined,
-  )
+function placeOf(path: string): string | undefined {
+  try {
+    const { dev, ino } = statSync(path)
+    return `${dev}:${ino}`
+  } catch {
+    return undefined
+  }
+}

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
-import { bundleAgent } from '../../../assets/agent-bundle.ts'
+import { cachedAgent } from '../../../assets/agent-cache.ts'
 import { architecture } from '../../../assets/architecture.ts'
 import { engineRecipe, imageOf, nodeImageRecipe } from '../../../assets/fleet.ts'
 import { obtain } from '../../../assets/recipe.ts'
@@ -60,7 +60,7 @@ async function recipesOf(session: Session, fleet: Fleet) {
 export async function programsOf(session: Session, fleet: Fleet): Promise<Programs> {
   const [{ engine, node, cluster, label }, { path }] = await Promise.all([
     recipesOf(session, fleet),
-    bundleAgent(loopEntry, session.operation.home.cache),
+    cachedAgent(loopEntry, session.operation.home.cache),
   ])
   const loop = await readFile(path, 'utf8')
   const masters = cluster.cloud.upload && { 'node-role.kubernetes.io/control-plane': '' }
