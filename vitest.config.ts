@@ -24,6 +24,12 @@ const timed = [
   'test/base/system/host-lock.test.ts',
 ]
 
+/** They need root, but each keeps to its own folder or namespaces, and mostly waits. */
+const confined = [
+  'test/e2e/{etcd-uncommitted,file-store-processes,forwarding,hosts-etcd,hosts-folders,images,local-volume}.test.ts',
+  'test/e2e/{network-policies,package,pod-network,settings-plan,ssh-host,volume-format}.test.ts',
+]
+
 const sideBySide = {
   globalSetup: 'test/temporary-folder.ts',
   testTimeout: 120_000,
@@ -31,7 +37,8 @@ const sideBySide = {
   isolate: false,
 }
 
-const oneAtATime = { fileParallelism: false, testTimeout: 600_000, hookTimeout: 900_000 }
+const longLimits = { testTimeout: 600_000, hookTimeout: 900_000 }
+const oneAtATime = { fileParallelism: false, ...longLimits }
 
 const sharedCluster = {
   globalSetup: 'test/e2e/support/global-setup.ts',
@@ -64,12 +71,13 @@ export default defineConfig({
           hookTimeout: 240_000,
         },
       },
+      { test: { name: 'confined', include: confined, globalSetup: sideBySide.globalSetup, ...longLimits } },
       // Parts of it on a real kernel, each with machines of its own.
       {
         test: {
           name: 'e2e',
           include: ['test/e2e/**/*.test.ts', ...timed],
-          exclude: ['test/e2e/[0-9]*', ...soakOnly],
+          exclude: ['test/e2e/[0-9]*', ...confined, ...soakOnly],
           globalSetup: 'test/temporary-folder.ts',
           ...oneAtATime,
         },

@@ -30,6 +30,7 @@ check types npm run --silent types
 tests unit
 tests integration
 if [ "${HOLDFAST_TEST_E2E:-1}" = 1 ]; then
+  tests confined
   tests e2e
   tests cluster
 fi

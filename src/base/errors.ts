@@ -98,6 +98,9 @@ export const ignoreErrno =
 /** The message of anything that was thrown. */
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error))
 
+/** Programs usually end their output with the reason why they failed. */
+export const lastLine = (output: string): string => output.trim().split('\n').at(-1) ?? ''
+
 export const interrupted = (remedy: string): HoldfastError =>
   new HoldfastError('interrupted', 'Stopped. Everything created so far is kept.', {
     remedy,

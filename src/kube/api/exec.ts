@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { addAbortSignal } from 'node:stream'
+import { lastLine } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
 import type { Transport } from './api-transport.ts'
 
@@ -46,7 +47,7 @@ export async function execInPod(
   const text = (channel: number): string => Buffer.concat(outputs.get(channel) ?? []).toString()
   const status = parseJson(text(channels.status)) as { status?: string; message?: string } | undefined
   if (status?.status === 'Success') return text(channels.stdout)
-  const lastWords = text(channels.stderr).trim().split('\n').at(-1)
+  const lastWords = lastLine(text(channels.stderr))
   throw new Error(lastWords || status?.message || `${command[0]} did not finish`)
 }
 

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { YAMLParseError } from 'yaml'
 import { z } from 'zod'
-import { HoldfastError, ignoreErrno, messageOf } from '../../base/errors.ts'
+import { HoldfastError, ignoreErrno, lastLine, messageOf } from '../../base/errors.ts'
 import { failedToStart, runProcess } from '../../base/exec/run.ts'
 import { parseJson } from '../../base/format.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
@@ -206,7 +206,7 @@ async function askPlugin(
     const why =
       ran.startError?.code === 'ENOENT'
         ? 'it is not installed'
-        : ran.stderr.trim().split('\n').at(-1) || ran.startError?.code || 'it said nothing'
+        : lastLine(ran.stderr) || ran.startError?.code || 'it said nothing'
     throw new Error(
       `${command} gave no credentials${ran.timedOut ? ` within ${pluginTimeoutMs / 1000} s` : ''}: ${why}`,
     )

@@ -5,6 +5,7 @@ import { get as getHttp } from 'node:http'
 import { get as getHttps } from 'node:https'
 import { basename } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { lastLine } from '../../base/errors.ts'
 import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
 
 /*
@@ -109,7 +110,7 @@ async function probe(facts: ComponentFacts, stoppedFolder: string, timeoutMs?: n
     name,
     ready,
     ...(pid && since ? { pid, since } : {}),
-    ...(answer && !ready ? { why: answer.text.trim().split('\n').at(-1) ?? '' } : {}),
+    ...(answer && !ready ? { why: lastLine(answer.text) } : {}),
     ...(mark ? { stoppedAt: mark.mtime.toISOString() } : {}),
   }
 }

@@ -1,5 +1,5 @@
 import { open, rm, stat } from 'node:fs/promises'
-import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, InvalidInputError, lastLine, messageOf } from '../../base/errors.ts'
 import { HostCommandError } from '../../base/exec/host.ts'
 import { localHost } from '../../base/exec/local.ts'
 
@@ -80,8 +80,8 @@ export async function exportImage(image: string, target: string): Promise<void> 
 
 /** The last output of a program, without its command line. */
 export function reasonOf(error: unknown): string {
-  const lastLine = error instanceof HostCommandError ? error.stderr.trim().split('\n').at(-1) : undefined
-  return lastLine?.replace(/^(ctr|Error): /, '') || messageOf(error)
+  const said = error instanceof HostCommandError ? lastLine(error.stderr) : ''
+  return said.replace(/^(ctr|Error): /, '') || messageOf(error)
 }
 
 /**

@@ -13,7 +13,7 @@ import { buildVirtualMachine, runInVirtualMachine } from '../../e2e/support/virt
 /** A folder in which the disk and the logs stay. Its disk keeps the code that it was built with. */
 const kept = process.env['HOLDFAST_TEST_VM']
 const dir = kept ?? join(base, 'vm')
-const runMs = 30 * 60_000
+const runMs = 25 * 60_000
 
 /**
  * The emulated processor is too slow for more than etcd. Its members are founded without kubelet and become pods

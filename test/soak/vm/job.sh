@@ -6,7 +6,7 @@ init() { pgrep -P "$(machine)" -x systemd; }
 inside() { sudo nsenter --all --target "$(init)" "$@"; }
 fault() { echo "$2" | inside /opt/holdfast/node /run/holdfast-drill.cjs "$1" >>/share/answers; }
 pods() { for pid in $(pgrep -x etcd); do grep -s kubepods "/proc/$pid/cgroup" || :; done; }
-scopes() { find /sys/fs/cgroup -maxdepth 2 -name 'hf-*' -printf '%f\n'; }
+scopes() { find /sys/fs/cgroup -maxdepth 2 -name "hf-*-$1*" -printf '%f\n'; }
 states() { ps -o state= -o comm= -C etcd,kubelet,containerd,systemd-journal; }
 
 sh /share/settings.sh >/share/before
@@ -41,16 +41,16 @@ fault stop null
 states >/share/continued
 say hang-machine
 
-scopes >/share/first-scope
+scopes master >/share/first-scope
 first=$(machine)
 sudo kill -KILL "$(init)"
 until [ ! -e "/proc/$first" ] && pgrep -x etcd >/dev/null && [ "$(inside findmnt -rn | grep -c /holdfast/volumes/)" -ge 2 ]; do
   sleep 5
 done 2>/dev/null
-scopes >/share/second-scope
+scopes master >/share/second-scope
 say replaced
 
 sudo ./holdfast delete cluster try --yes
-{ scopes; machine || :; pgrep -x etcd || :; sudo losetup --noheadings; ip -oneline link | grep hf- || :; } >/share/left
+{ scopes master; scopes balancer; machine || :; pgrep -x etcd || :; sudo losetup --list --noheadings; ip -oneline link | grep hf- || :; } >/share/left
 sudo dmesg | grep 'apparmor="DENIED"' >/share/denied || :
 say deleted | tee /share/done

@@ -7,7 +7,7 @@ import { hasApt, missingPackages } from '../../../assets/host-packages.ts'
 import { missingAssets } from '../../../assets/list.ts'
 import { type OfficialSites, officialSites, probeSites } from '../../../assets/official.ts'
 import { connectionRemedy } from '../../../assets/remedies.ts'
-import { hasCode, isErrno, messageOf, type Problem, succeeds } from '../../../base/errors.ts'
+import { hasCode, isErrno, lastLine, messageOf, type Problem, succeeds } from '../../../base/errors.ts'
 import { HostCommandError } from '../../../base/exec/host.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import { freeBytes } from '../../../base/system/files.ts'
@@ -224,6 +224,6 @@ const tryNftables = (): Promise<Trial> =>
 
 export const failedTrial = (error: unknown): Trial => ({
   works: false,
-  reason: messageOf(error).trim().split('\n').at(-1) ?? '',
+  reason: lastLine(messageOf(error)),
   timedOut: error instanceof HostCommandError && error.reason?.startsWith('timed out') === true,
 })

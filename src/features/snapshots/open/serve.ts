@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError, interrupted, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, interrupted, lastLine, messageOf } from '../../../base/errors.ts'
 import { untilClear } from '../../../base/until.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
 import { createAuthority, issueCertificate } from '../../../state/pki/certificates.ts'
@@ -12,8 +12,6 @@ import { apiserverVersionFor, serviceCidrIn } from './read-etcd.ts'
 import type { ScratchHost } from './scratch-host.ts'
 
 const startWait = { timeoutMs: 3 * 60_000, everyMs: 100 }
-
-const lastLine = (text: string): string => text.trim().split('\n').at(-1) ?? ''
 
 /**
  * Restores a snapshot and starts its servers. The caller cleans up if this throws.

@@ -1,4 +1,4 @@
-import { once } from 'node:events'
+import events from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { etcdRecipe, kubernetesRecipe } from '../../../assets/catalog.ts'
@@ -8,6 +8,7 @@ import { componentVersions } from '../../../assets/versions.ts'
 import { kubernetes } from '../../../base/constants.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import { runProcess } from '../../../base/exec/run.ts'
+import { once } from '../../../base/once.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import type { Ports } from './flags.ts'
 import { runs, startProcess } from './folder.ts'
@@ -17,8 +18,9 @@ const restoreTimeoutMs = 10 * 60_000
 
 /** The servers are processes of this user, from Holdfast's assets. They need Linux. */
 export function onThisComputer({ home, report, stop }: Operation, folder: string): ScratchHost {
+  const context = once(() => assetContext({ cache: home.cache, report, stop }))
   const programIn = async (recipe: Recipe, name: string): Promise<string> =>
-    join((await obtain(recipe, await assetContext({ cache: home.cache, report, stop }))).dir, name)
+    join((await obtain(recipe, await context())).dir, name)
   // The newest etcd opens the snapshots of older ones.
   const etcd = etcdRecipe(componentVersions(kubernetes.defaultVersion))
   return {
@@ -45,8 +47,8 @@ export function onThisComputer({ home, report, stop }: Operation, folder: string
 
 async function freePorts(): Promise<Ports> {
   const servers = [createServer(), createServer()].map((server) => server.listen(0, '127.0.0.1'))
-  await Promise.all(servers.map((server) => once(server, 'listening')))
+  await Promise.all(servers.map((server) => events.once(server, 'listening')))
   const [etcdPort = 0, apiPort = 0] = servers.map((server) => (server.address() as AddressInfo).port)
-  await Promise.all(servers.map((server) => once(server.close(), 'close')))
+  await Promise.all(servers.map((server) => events.once(server.close(), 'close')))
   return { etcdPort, apiPort }
 }
