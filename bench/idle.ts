@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { withKubeadmCluster } from './kubeadm.ts'
 import type { Bench, Measurement } from './measurement.ts'
-import { busiest, secondsByProgram, total } from './processor.ts'
+import { busiest, processorSeconds, secondsByProgram } from './processor.ts'
 
 /** A new cluster takes its first backup after a minute, and its agents look more often at first. */
 const settleMs = 100_000
@@ -9,9 +9,12 @@ const settleMs = 100_000
 /** @returns how much of one core all programs use, in percent */
 async function idleShare({ idleSeconds, say }: Bench, name: string): Promise<number> {
   await sleep(settleMs)
+  const [before, bench] = [processorSeconds(), process.cpuUsage()]
   const used = await secondsByProgram(() => sleep(idleSeconds * 1000))
+  // Reading /proc is no work of either cluster.
+  const { user, system } = process.cpuUsage(bench)
   say(`${name}: ${busiest(used)}`)
-  return (100 * total(used)) / idleSeconds
+  return (100 * (processorSeconds() - before - (user + system) / 1e6)) / idleSeconds
 }
 
 /** One after the other, because two clusters would share the processors' caches. */

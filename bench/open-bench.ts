@@ -1,4 +1,5 @@
 import { execFileSync, spawn } from 'node:child_process'
+import { mkdirSync, rmSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { architecture } from '../src/assets/architecture.ts'
@@ -7,6 +8,8 @@ import { upArguments } from './time-up.ts'
 
 /** Builds the release's executable for this computer, and returns its path. */
 export function buildExecutable(folder: string): string {
+  mkdirSync(folder, { recursive: true, mode: 0o700 })
+  rmSync(join(folder, 'releases'), { recursive: true, force: true })
   const system = `linux-${architecture()}`
   const release = join(import.meta.dirname, '../scripts/release.ts')
   execFileSync(process.execPath, [release, '--out', folder, system], {

@@ -58,9 +58,6 @@ function sample(): Map<string, { program: string; seconds: number }> {
   return found
 }
 
-export const total = (used: ReadonlyMap<string, number>): number =>
-  [...used.values()].reduce((a, b) => a + b, 0)
-
 /** The programs that used most, as a line for people. */
 export const busiest = (used: ReadonlyMap<string, number>): string =>
   [...used]

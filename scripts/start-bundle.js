@@ -2,7 +2,7 @@
  * The package's lib/cli/start.js. Node's own cache of compiled code is written before a module runs, so it lacks nearly
  * all functions. This one is written when a command ends, and has those that it called. Each command gets its own.
  */
-import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, renameSync, unlinkSync, writeFileSync } from 'node:fs'
 import { createRequire, getCompileCacheDir } from 'node:module'
 import { join } from 'node:path'
 import { Script } from 'node:vm'
@@ -30,16 +30,20 @@ function readCache() {
 function writeCache(code) {
   const checksum = Buffer.alloc(4)
   checksum.writeUInt32BE(checksumOf(code))
+  const draft = `${cacheFile}.${process.pid}`
   try {
-    writeFileSync(`${cacheFile}.${process.pid}`, Buffer.concat([checksum, code]))
-    renameSync(`${cacheFile}.${process.pid}`, cacheFile)
+    writeFileSync(draft, Buffer.concat([checksum, code]), { mode: 0o600 })
+    renameSync(draft, cacheFile)
   } catch {
     // Commands only start more slowly without it.
+    if (existsSync(draft)) unlinkSync(draft)
   }
 }
 
 const cachedData = cacheFile && readCache()
 const script = new Script(`(function (require, __dirname, __import) {${source}\n})`, { filename, cachedData })
-if (cacheFile && (!cachedData || script.cachedDataRejected))
+// Help calls none of a command's functions.
+const isHelp = process.argv.some((word) => ['help', '--help', '-h'].includes(word))
+if (cacheFile && !isHelp && (!cachedData || script.cachedDataRejected))
   process.on('exit', (exitCode) => exitCode === 0 && writeCache(script.createCachedData()))
 script.runInThisContext()(createRequire(filename), import.meta.dirname, (name) => import(name))

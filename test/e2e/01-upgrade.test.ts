@@ -18,12 +18,12 @@ beforeAll(async () => {
   target = targetOf(clusterName)
 })
 
-/** Gives each group of these a label, in the declaration only. */
-async function declareLabel(role: string, label: string): Promise<void> {
+/** Gives each group of this role the label `rolled`, in the declaration only. */
+async function declareLabel(role: string, value: string): Promise<void> {
   const text = await mustRun(['get', 'ig', '--name', clusterName, '-o', 'yaml'])
   const groups = parseAllDocuments(text).map((document) => document.toJS())
   for (const { spec } of groups)
-    if (spec.role === role) spec.nodeLabels = { ...spec.nodeLabels, [label]: 'yes' }
+    if (spec.role === role) spec.nodeLabels = { ...spec.nodeLabels, rolled: value }
   const file = join(base, 'labelled.yaml')
   writeFileSync(file, groups.map((group) => stringify(group)).join('---\n'))
   await mustRun(['replace', '-f', file])
@@ -34,7 +34,7 @@ const rolling = ['rolling-update', 'cluster', clusterName, '--yes']
 
 test('an upgrade stops when a machine is late, continues, survives a kill, and replaces each machine once', async () => {
   await everythingHasVersion(target, formerVersion)
-  await declareLabel('master', 'rolled')
+  await declareLabel('master', 'yes')
   const before = await idsOf('master')
   const volumes = (await inventory()).volumes.map(({ id }) => id).sort()
   const writer = await startWriter(target)
@@ -67,5 +67,16 @@ test('an upgrade stops when a machine is late, continues, survives a kill, and r
 })
 
 test('the way back is refused', async () => {
-  expect((await holdfast([...upgrade, '--kubernetes-version', formerVersion])).code).toBe(2)
+  const { code, err } = await holdfast([...upgrade, '--kubernetes-version', formerVersion])
+
+  expect(code).toBe(2)
+  expect(err).toContain(kubernetes.defaultVersion)
+})
+
+test('a changed label alone makes the masters outdated', async () => {
+  await declareLabel('master', 'no')
+  const plan = await mustRun(['rolling-update', 'cluster', clusterName])
+  await declareLabel('master', 'yes')
+
+  for (const id of await idsOf('master')) expect(plan).toMatch(new RegExp(`${id}.*label`, 'i'))
 })

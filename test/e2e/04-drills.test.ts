@@ -9,7 +9,7 @@ import { eventually } from './support/wait.ts'
 
 /** 00-demo.test.ts and 04-kill-masters.test.ts kill machines. The soak's area `drills` has the other drills. */
 
-beforeAll(sharedCluster)
+beforeAll(() => sharedCluster())
 
 test('the leader is cut off: another member leads, and no client sees stale data', async () => {
   const { timeline, leaderBefore, verdict } = await drill('partition', '--for', '8s')

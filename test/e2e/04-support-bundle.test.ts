@@ -6,7 +6,7 @@ import { inside, machinesOf } from './support/machines.ts'
 import { base, clusterName } from './support/place.ts'
 import { sharedCluster } from './support/state.ts'
 
-beforeAll(sharedCluster)
+beforeAll(() => sharedCluster())
 
 test('a support bundle has the state and the logs, and no key, even if a log has it', async () => {
   const [master] = await machinesOf('master')

@@ -14,7 +14,7 @@ const soak = test.runIf(isSoak)
 
 const dayMs = 24 * 3600 * 1000
 
-beforeAll(sharedCluster)
+beforeAll(() => sharedCluster())
 
 test('certificates of kubeadm near their end are made again while their master works', async () => {
   const master = await masterOf('b')

@@ -9,9 +9,7 @@ import { startWriter } from './support/writer.ts'
 
 const other = 'other-version'
 
-beforeAll(async () => {
-  await sharedCluster()
-})
+beforeAll(() => sharedCluster())
 afterAll(async () => {
   await holdfast(['delete', 'cluster', other, '--yes'])
 })

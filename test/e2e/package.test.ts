@@ -1,4 +1,4 @@
-import { globSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { globSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -55,6 +55,25 @@ describe.each(ways)('installed $how', ({ above, install }) => {
     // The plan needs the agent, which is bundled from the package's own files.
     expect(await holdfast('create cluster try --masters 1')).toMatch(/declared/)
     expect(await holdfast('delete cluster try --yes')).toMatch(/Deleted/)
+  })
+
+  test('compiled code is used again, unless it is damaged or from another release', async () => {
+    const expected = await holdfast('version')
+    const [cache] = globSync(join(installed, 'node_modules/.cache/holdfast/*/holdfast-version'))
+    const isWrittenAgain = async () => {
+      const before = statSync(cache).ino
+      expect(await holdfast('version')).toBe(expected)
+      return statSync(cache).ino !== before
+    }
+    expect(await isWrittenAgain()).toBe(false)
+
+    writeFileSync(cache, readFileSync(cache).fill(0, 100_000, 200_000))
+    expect(await isWrittenAgain()).toBe(true)
+
+    // V8 itself compares only the length of the source.
+    const bundle = join(installed, 'lib/cli/start.cjs')
+    writeFileSync(bundle, readFileSync(bundle, 'utf8').replace("'use strict'", '"use strict"'))
+    expect(await isWrittenAgain()).toBe(true)
   })
 
   test('it has all assets', () => {

@@ -5,7 +5,6 @@ import { get as getHttp } from 'node:http'
 import { get as getHttps } from 'node:https'
 import { basename } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { lastLine } from '../../base/errors.ts'
 import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
 
 /*
@@ -110,7 +109,7 @@ async function probe(facts: ComponentFacts, stoppedFolder: string, timeoutMs?: n
     name,
     ready,
     ...(pid && since ? { pid, since } : {}),
-    ...(answer && !ready ? { why: lastLine(answer.text) } : {}),
+    ...(answer && !ready ? { why: answer.text.trim().split('\n').at(-1) ?? '' } : {}),
     ...(mark ? { stoppedAt: mark.mtime.toISOString() } : {}),
   }
 }

@@ -7,7 +7,7 @@ import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 
 /** Each drill passes, and shows that its fault has really hit. */
 
-beforeAll(sharedCluster)
+beforeAll(() => sharedCluster())
 beforeEach(() => mustBeWell())
 
 const wasAvoided = ({ timeline, machine }) =>

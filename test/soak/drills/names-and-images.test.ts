@@ -8,7 +8,7 @@ import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { eventually, throughout } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 
-beforeAll(sharedCluster)
+beforeAll(() => sharedCluster())
 
 /** Answers every question for an IPv4 address with 127.0.0.99. */
 const liar = `

@@ -25,7 +25,7 @@ for folder in sys.argv[1:]:
     fcntl.ioctl(os.open(folder, os.O_RDONLY), 0x8004587D, struct.pack('I', 2))
 `
 
-beforeAll(sharedCluster)
+beforeAll(() => sharedCluster())
 
 test('all masters lose what they have not synced at once, and no acknowledged write is lost', async () => {
   await mustBeWell()

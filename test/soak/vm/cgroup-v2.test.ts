@@ -54,7 +54,8 @@ test('both etcd clusters form on a kernel with cgroup v2 and AppArmor', async ()
   expect(await read('system')).toBe('cgroup2fs\nY\n')
   expect((await read('formed')).match(/main|events/g)?.sort()).toEqual(['events', 'main'])
   expect((await read('groups')).match(/^0::\/system\.slice\/hf-.*\.scope\/.*kubepods.*$/gm)).toHaveLength(2)
-  expect(await read('denied')).toBe('')
+  expect(await read('kernel.log')).toContain('AppArmor')
+  expect(await read('kernel.log')).not.toContain('apparmor="DENIED"')
 })
 
 test('up changes only the kernel settings that the documentation lists', async () => {
@@ -93,6 +94,7 @@ test('a killed machine is replaced, and its control group goes', async () => {
 })
 
 test('delete leaves no control group, process, loop device or link', async () => {
+  expect(await read('balancer-scope')).toContain('.scope')
   expect(await read('done')).toContain('deleted')
   expect(await read('left')).toBe('')
 })

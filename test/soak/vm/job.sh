@@ -9,6 +9,7 @@ pods() { for pid in $(pgrep -x etcd); do grep -s kubepods "/proc/$pid/cgroup" ||
 scopes() { find /sys/fs/cgroup -maxdepth 2 -name "hf-*-$1*" -printf '%f\n'; }
 states() { ps -o state= -o comm= -C etcd,kubelet,containerd,systemd-journal; }
 
+trap 'sudo dmesg >/share/kernel.log' EXIT
 sh /share/settings.sh >/share/before
 { stat --file-system --format=%T /sys/fs/cgroup; cat /sys/module/apparmor/parameters/enabled; } >/share/system
 sudo ./holdfast up try --masters 1 --workers 0 --wait 30m &
@@ -48,9 +49,9 @@ until [ ! -e "/proc/$first" ] && pgrep -x etcd >/dev/null && [ "$(inside findmnt
   sleep 5
 done 2>/dev/null
 scopes master >/share/second-scope
+scopes balancer >/share/balancer-scope
 say replaced
 
 sudo ./holdfast delete cluster try --yes
 { scopes master; scopes balancer; machine || :; pgrep -x etcd || :; sudo losetup --list --noheadings; ip -oneline link | grep hf- || :; } >/share/left
-sudo dmesg | grep 'apparmor="DENIED"' >/share/denied || :
 say deleted | tee /share/done
