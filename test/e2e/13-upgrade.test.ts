@@ -9,7 +9,10 @@ import { startWriter } from './support/writer.ts'
 
 const other = 'other-version'
 
-beforeAll(() => sharedCluster())
+beforeAll(async () => {
+  await mustRun(['assets', 'fetch', '--kubernetes-version', formerVersion], 3_600_000)
+  await sharedCluster()
+}, 3_600_000)
 afterAll(async () => {
   await holdfast(['delete', 'cluster', other, '--yes'])
 })
