@@ -27,21 +27,21 @@ const report: Report = (event) => {
 
 await installMissing({ report, wanted })
 
-const options = { kubernetesVersion: kubernetes.defaultVersion, cache: resolveHome(process.env).cache }
+const { cache } = resolveHome(process.env)
 
-/** Test machines reach no registry, so Go has to build these even where everything else was downloaded. */
-const missingImages = async (): Promise<string[]> =>
-  (await listAssets(options))
-    .filter(({ name, present }) => !present && ['metrics-server', 'probe'].includes(name))
+/** Test machines reach no registry, so Go has to build the last two even where everything else was downloaded. */
+const missingImages = async (kubernetesVersion: string): Promise<string[]> =>
+  (await listAssets({ kubernetesVersion, cache }))
+    .filter(({ name, present }) => !present && ['images', 'metrics-server', 'probe'].includes(name))
     .map(({ name }) => name)
 
-if (process.env.HOLDFAST_TEST_E2E !== '0' && (await missingImages()).length > 0) {
-  await fetchAssets({ ...options, report, canPull: false })
-  const missing = await missingImages()
+// The tests upgrade a cluster, so they need both versions.
+for (const kubernetesVersion of process.env.HOLDFAST_TEST_E2E === '0' ? [] : kubernetes.supportedVersions) {
+  if ((await missingImages(kubernetesVersion)).length === 0) continue
+  await fetchAssets({ kubernetesVersion, cache, report, canPull: false })
+  const missing = await missingImages(kubernetesVersion)
   if (missing.length > 0) {
-    console.error(
-      `The tests on machines need these images, which Go builds: ${missing.join(', ')}. See above.`,
-    )
+    console.error(`The tests on machines need these assets: ${missing.join(', ')}. See above.`)
     process.exit(1)
   }
 }

@@ -16,8 +16,8 @@ const listed: Record<string, Area> = {
   'aws-account': { folders: ['aws-docs', 'aws-self-test'] },
   'aws-master': { folders: ['aws-lost-zone'], only: ['aws-master'] },
   changes: {
-    only: ['05-certificates', '09-workers', '12-five-masters', '13-upgrade'],
-    also: ['10-changes'],
+    only: ['05-certificates', '09-workers', '10-changes', '12-five-masters', '13-upgrade'],
+    also: ['01-upgrade'],
   },
   commands: {
     folders: ['watching'],
@@ -46,10 +46,7 @@ const listed: Record<string, Area> = {
   'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
   'lived-in': { folders: ['joining'] },
   package: { only: ['cdk-package'], also: ['package'] },
-  recovery: {
-    only: ['14-recovery-killed', 'etcd-damaged-data', 'etcd-forgotten-member', 'etcd-quota'],
-    also: ['13-recover'],
-  },
+  recovery: { only: ['14-recovery-killed', 'etcd-damaged-data', 'etcd-forgotten-member', 'etcd-quota'] },
   repair: { folders: ['replacing'] },
 }
 

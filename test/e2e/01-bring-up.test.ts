@@ -17,14 +17,14 @@ import { holdfast, mustRun } from './support/holdfast.ts'
 import { kubectl } from './support/kubectl.ts'
 import { inside, inventory, machinesOf, members } from './support/machines.ts'
 import { clusterName, kubeconfigBefore, kubeconfigFile } from './support/place.ts'
-import { type State, sharedCluster } from './support/state.ts'
+import { formerVersion, type State, sharedCluster } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
 
 let state: State
 let target: Target
 
 beforeAll(async () => {
-  state = await sharedCluster()
+  state = await sharedCluster(formerVersion)
   target = targetOf(clusterName)
 })
 

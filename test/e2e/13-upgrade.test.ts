@@ -9,10 +9,7 @@ import { startWriter } from './support/writer.ts'
 
 const other = 'other-version'
 
-beforeAll(async () => {
-  await mustRun(['assets', 'fetch', '--kubernetes-version', formerVersion], 3_600_000)
-  await sharedCluster()
-}, 3_600_000)
+beforeAll(() => sharedCluster())
 afterAll(async () => {
   await holdfast(['delete', 'cluster', other, '--yes'])
 })

@@ -34,6 +34,7 @@ export const upWords = [
   '5m',
 ]
 
+/** `npm test` creates the shared cluster with it, and upgrades it. */
 export const [formerVersion] = kubernetes.supportedVersions
 
 let isUsedByThisFile = false

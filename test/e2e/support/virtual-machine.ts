@@ -66,18 +66,19 @@ async function copyAssets(cache: string, target: string): Promise<void> {
 }
 
 /**
- * Boots it without a network, runs a shell script in a login session of a user with sudo, and switches it off. The
+ * Boots it without a network, runs `job.sh` in a login session of a user with sudo, and switches it off. The
  * processor is emulated, so everything takes ten times as long, or more. The disk stays as it was built.
+ * @param files for /share
  * @returns a function that reads what the script wrote to /share. Its output is in `job.log`.
  */
 export async function runInVirtualMachine(
   dir: string,
-  script: string,
+  files: { 'job.sh': string } & Record<string, string>,
   timeoutMs: number,
 ): Promise<(name: string) => Promise<string>> {
   await onHost('rm', '-rf', join(dir, 'share'))
   await onHost('install', '--directory', '--mode=777', join(dir, 'share'))
-  await putFiles(dir, { 'share/job.sh': script })
+  await putFiles(join(dir, 'share'), files)
   const words = [
     ...[
       '-accel',

@@ -1,37 +1,26 @@
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { bundleAgent } from '../../../src/assets/agent-bundle.ts'
 import { installMissing } from '../../../src/assets/host-packages.ts'
 import { silent } from '../../../src/base/events.ts'
-import { onHost, userHome } from '../../e2e/support/debian-13.ts'
+import { onHost } from '../../e2e/support/debian-13.ts'
 import { mustRun } from '../../e2e/support/holdfast.ts'
 import { changedSettings, printSettings } from '../../e2e/support/kernel-settings.ts'
-import { base, home } from '../../e2e/support/place.ts'
+import { base, home, project } from '../../e2e/support/place.ts'
 import { buildVirtualMachine, runInVirtualMachine } from '../../e2e/support/virtual-machine.ts'
 
 /** A folder in which the disk and the logs stay. Its disk keeps the code that it was built with. */
 const kept = process.env['HOLDFAST_TEST_VM']
 const dir = kept ?? join(base, 'vm')
-const runMs = 22 * 60_000
-const holdfastHome = `${userHome}/.local/share/holdfast`
+const runMs = 25 * 60_000
 
 /**
  * The emulated processor is too slow for more than etcd. Its members are founded without kubelet and become pods
- * afterwards. Only then is it certain that kubelet has tried to change the kernel's settings.
+ * afterwards. Only then is it certain that kubelet has tried to change the kernel's settings. `drill` needs the API, so
+ * the job calls the program of its faults itself.
  */
-const script = `
-{ ${printSettings}; } >/share/before
-{ stat --file-system --format=%T /sys/fs/cgroup; cat /sys/module/apparmor/parameters/enabled; } >/share/system
-sudo ./holdfast up try --masters 1 --workers 0 --wait 30m &
-up=$!
-formed() { sudo sh -c 'grep -l formed ${holdfastHome}/store/try/etcd/*/genesis.json' 2>/dev/null; }
-pods() { for pid in $(pgrep -x etcd); do grep -s kubepods /proc/$pid/cgroup || :; done; }
-until [ "$(pods | wc -l)" = 2 ] || [ ! -e /proc/$up ]; do sleep 5; done
-formed >/share/formed || sudo cat ${holdfastHome}/local/cloud.log
-{ ${printSettings}; } >/share/after
-pods >/share/groups
-sudo dmesg | grep 'apparmor="DENIED"' >/share/denied || :
-echo "done after $(cut -d. -f1 /proc/uptime) s"`
+const job = readFileSync(join(import.meta.dirname, 'job.sh'), 'utf8')
 
 let read: (name: string) => Promise<string>
 
@@ -45,7 +34,13 @@ beforeAll(
     await installMissing({ report: silent, wanted: [qemu] })
     await mustRun(['assets', 'fetch'])
     if (!existsSync(join(dir, 'initrd.img'))) await buildVirtualMachine(dir, home().cache)
-    read = await runInVirtualMachine(dir, script, runMs)
+    const faults = await bundleAgent(join(project, 'src/features/drills/faults/main.ts'), home().cache)
+    const files = {
+      'job.sh': job,
+      'settings.sh': printSettings,
+      'fault.cjs': readFileSync(faults.path, 'utf8'),
+    }
+    read = await runInVirtualMachine(dir, files, runMs)
     console.log((await read('job.log')) || (await read('console.log')))
   },
   runMs + 8 * 60_000,
@@ -59,7 +54,8 @@ test('both etcd clusters form on a kernel with cgroup v2 and AppArmor', async ()
   expect(await read('system')).toBe('cgroup2fs\nY\n')
   expect((await read('formed')).match(/main|events/g)?.sort()).toEqual(['events', 'main'])
   expect((await read('groups')).match(/^0::\/system\.slice\/hf-.*\.scope\/.*kubepods.*$/gm)).toHaveLength(2)
-  expect(await read('denied')).toBe('')
+  expect(await read('kernel.log')).toContain('AppArmor')
+  expect(await read('kernel.log')).not.toContain('apparmor="DENIED"')
 })
 
 test('up changes only the kernel settings that the documentation lists', async () => {
@@ -70,4 +66,35 @@ test('up changes only the kernel settings that the documentation lists', async (
   expect(before).toContain('kernel.panic_on_oops = 0')
   expect(listed).toContain('net.ipv4.ip_forward: 0 → 1')
   expect(unlisted).toEqual([])
+})
+
+test('slow-disk limits the writes of etcd’s control group, until it ends', async () => {
+  const seconds = Number(/copied, ([\d.]+) s/.exec(await read('slow'))?.[1])
+
+  expect(await read('limit'), await read('answers')).toMatch(/^\d+:\d+ .*wiops=2\n$/)
+  // 60 writes, at two a second. A slow computer only adds to that.
+  expect(seconds).toBeGreaterThan(20)
+  expect(await read('no-limit')).toBe('')
+})
+
+test('hang-machine stops etcd, kubelet and containerd but not the system, until it ends', async () => {
+  const stopped = async (file: string) =>
+    [...(await read(file)).matchAll(/^T (.*)$/gm)].map(([, name]) => name)
+
+  expect((await stopped('hung')).sort()).toEqual(['containerd', 'etcd', 'etcd', 'kubelet'])
+  expect(await read('continued')).toContain('kubelet')
+  expect(await stopped('continued')).toEqual([])
+})
+
+test('a killed machine is replaced, and its control group goes', async () => {
+  const [first, second] = [await read('first-scope'), await read('second-scope')]
+
+  for (const scopes of [first, second]) expect(scopes).toMatch(/^hf-\S+-master-\S+\.scope\n$/)
+  expect(second).not.toBe(first)
+})
+
+test('delete leaves no control group, process, loop device or link', async () => {
+  expect(await read('balancer-scope')).toContain('.scope')
+  expect(await read('done')).toContain('deleted')
+  expect(await read('left')).toBe('')
 })
