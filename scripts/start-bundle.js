@@ -14,8 +14,9 @@ const folder = getCompileCacheDir()
 const command = /^[a-z_-]{1,20}$/.exec(process.argv[2] ?? '') ?? 'other'
 const cacheFile = folder && join(folder, `holdfast-${command}`)
 
+const sourceChecksum = crc32(source)
 /** V8 would run damaged code, or that of another release. */
-const checksumOf = (code) => crc32(code, crc32(source))
+const checksumOf = (code) => crc32(code, sourceChecksum)
 
 function readCache() {
   try {

@@ -98,7 +98,7 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
         )
         await sleep(busyPauseMs * 2)
       }
-      // Only a member that does not vote yet has an apiserver waiting for it.
+      // This also spaces out bursts of wake-ups. Only a member that does not vote yet has an apiserver waiting for it.
       await sleep(votes && wasIdle ? votingPauseMs : busyPauseMs)
       if (isIdle) await rest()
       isWoken = false

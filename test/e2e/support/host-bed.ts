@@ -8,7 +8,7 @@ import { initPid } from '../../../src/clouds/local/machine/machine.ts'
 import { get, type KubeList, type Target } from './client.ts'
 import { isNearStall, watchDisk } from './disk.ts'
 import { followAt, type OnLine, runAt } from './operator.ts'
-import { beyondOverload } from './overload.ts'
+import { beyondHandOver, beyondOverload } from './overload.ts'
 import { isSoak } from './place.ts'
 import { watchProcessors } from './processors.ts'
 import type { HostKind } from './ssh-host-root.ts'
@@ -130,7 +130,8 @@ const longestPauseMs = 3_000
 
 /**
  * Writes until the returned function is called. Only while this host's processors or disk hold the machines up may
- * writes pause. In a soak, no request may fail. `npm test` excuses those that run out of time meanwhile.
+ * writes pause. Requests may fail at a hand-over of etcd's lead. `npm test` also excuses those that run out of time
+ * meanwhile.
  */
 export async function watchForOutage(target: Target): Promise<() => Promise<void>> {
   const [writer, endDisk, endProcessors] = [
@@ -147,7 +148,7 @@ export async function watchForOutage(target: Target): Promise<() => Promise<void
     expect(writes.lost).toEqual([])
     const wasHeldUp = (fromMs: number, toMs: number) =>
       wasSaturated(fromMs, toMs) || isNearStall(fromMs, stalls)
-    const counted = isSoak ? writes.runs : beyondOverload(writes, wasHeldUp)
+    const counted = beyondHandOver(isSoak ? writes.runs : beyondOverload(writes, wasHeldUp))
     const evidence = [
       ...counted.map(describeRun),
       `the disk stalled at: ${stalls.map(({ fromMs }) => timeOf(fromMs))}`,

@@ -5,6 +5,17 @@ const outOfTime = /^no answer|^(429|500|504) .*(etcdserver|raft|[Tt]ime|Too many
 
 const nearMs = 10_000
 
+/** While etcd hands over its lead, the leader refuses writes, and those that followers forward are never answered. */
+const dropped = /^500 .*(raft proposal dropped|etcdserver: request timed out)/
+/** An election takes a second or more, so it fails requests for longer than this. */
+const handOverMs = 300
+
+/** @returns the failures that are not explained by three masters handing over etcd's lead, once each */
+export function beyondHandOver(runs: readonly FailedRun[]): FailedRun[] {
+  const brief = runs.filter(({ reason, fromMs, toMs }) => dropped.test(reason) && toMs - fromMs <= handOverMs)
+  return runs.filter((run) => !brief.slice(0, 3).includes(run))
+}
+
 const moments = (fromMs: number, toMs: number): number[] =>
   Array.from({ length: Math.ceil((toMs - fromMs) / 500) }, (_, index) => fromMs + index * 500)
 

@@ -103,18 +103,23 @@ export async function attachments(
   cluster: string,
   machines: readonly LocalMachine[],
 ): Promise<Map<string, string>> {
-  const held = new Map<string, string>()
-  const loops = await loopDevices()
+  const nodes: { machineId: string; volumeId: string; path: string }[] = []
   for (const machine of machines) {
     const pid = machine.cluster === cluster ? await initPid(machine) : undefined
     if (pid === undefined) continue
-    for (const name of await readdir(`/proc/${pid}/root/dev`).catch(() => [])) {
-      if (!name.startsWith(nodePrefix)) continue
-      const volumeId = name.slice(nodePrefix.length)
-      const loop = await loopOf(volumeFile(home, { cluster, id: volumeId }), loops)
-      const node = await lstat(`/proc/${pid}/root/dev/${name}`).catch(() => undefined)
-      if (loop && node && isNodeOf(node, loop)) held.set(volumeId, machine.id)
+    const dev = `/proc/${pid}/root/dev`
+    for (const name of await readdir(dev).catch(() => [])) {
+      if (name.startsWith(nodePrefix))
+        nodes.push({ machineId: machine.id, volumeId: name.slice(nodePrefix.length), path: join(dev, name) })
     }
+  }
+  // A loop device exists before its node does, so this order cannot miss one.
+  const loops = await loopDevices()
+  const held = new Map<string, string>()
+  for (const { machineId, volumeId, path } of nodes) {
+    const loop = await loopOf(volumeFile(home, { cluster, id: volumeId }), loops)
+    const node = await lstat(path).catch(() => undefined)
+    if (loop && node && isNodeOf(node, loop)) held.set(volumeId, machineId)
   }
   return held
 }
