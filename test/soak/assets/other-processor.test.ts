@@ -18,7 +18,8 @@ import { remoteSoftware } from '${project}/src/clouds/software.ts'
 const [cache, site, arch, version] = process.argv.slice(1)
 const software = remoteSoftware({ cache, report: () => {}, sites: { kubernetes: site, github: site } })
 const { path } = await software.programs(arch, version)
-console.log(JSON.stringify([await software.node(arch), path, await software.haproxy(arch), await software.gateway(arch)]))`
+const node = await (await software.node(arch)).path()
+console.log(JSON.stringify([node, path, await software.haproxy(arch), await software.gateway(arch)]))`
 
 /** Unpacks archives, and those inside them. */
 async function filesIn(archive: string): Promise<string[]> {

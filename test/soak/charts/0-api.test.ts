@@ -291,7 +291,7 @@ test('takes versions from a repository with a login, and reaches the API through
   const proxy = await connectProxy(async (name) =>
     name === hiddenName ? connect(bare.port, '127.0.0.1') : undefined,
   )
-  const tunnel = vi.spyOn(setup.cloud, 'proxy').mockResolvedValue(proxy)
+  setup.cloud.proxy = async () => proxy
   const chart = { name: 'app', repository: `http://127.0.0.1:${server.address().port}`, ...login }
   try {
     vi.stubEnv('CHART_PASSWORD', 'wrong')
@@ -306,7 +306,7 @@ test('takes versions from a repository with a login, and reaches the API through
     await update()
     expect(await listed()).toEqual(['default/app app-1.1.0+1 deployed'])
   } finally {
-    tunnel.mockRestore()
+    setup.cloud.proxy = undefined
     setup.cloud.inventory.endpoint = { address: '127.0.0.1', port: bare.port }
     server.close()
   }

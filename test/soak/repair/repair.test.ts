@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { CheckResult } from '../../../src/control-plane/checks/check.ts'
 import type { Machine } from '../../../src/core/inventory.ts'
 import type { ListedMachine } from '../../../src/operations/cluster/lists.ts'
@@ -49,15 +49,22 @@ async function eventsOf({ id }: Machine): Promise<string[]> {
     .sort()
 }
 
-beforeAll(async () => {
-  await sharedCluster()
+async function repairAfter(after: string): Promise<void> {
   const groups = await askJson<InstanceGroupSpec[]>(['get', 'instancegroups', '--name', clusterName])
   const file = join(base, 'repair.yaml')
-  const quick = groups.map((group) => ({ ...group, spec: { ...group.spec, repair: { after: '30s' } } }))
-  writeFileSync(file, quick.map((group) => JSON.stringify(group)).join('\n---\n'))
+  const changed = groups.map((group) => ({ ...group, spec: { ...group.spec, repair: { after } } }))
+  writeFileSync(file, changed.map((group) => JSON.stringify(group)).join('\n---\n'))
   await mustRun(['replace', '-f', file])
+}
+
+beforeAll(async () => {
+  await sharedCluster()
+  await repairAfter('30s')
   expect((await listed()).filter(({ differences }) => differences)).toEqual([])
 })
+
+// Later files need their broken machines to stay broken.
+afterAll(() => repairAfter('5m'))
 
 test('a coordinating master without a network is restarted, and a worker that was stopped on purpose is not', async () => {
   const [master, stopped] = [await coordinator(), await worker()]
