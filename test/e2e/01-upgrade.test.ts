@@ -70,7 +70,7 @@ test('the way back is refused', async () => {
   const { code, err } = await holdfast([...upgrade, '--kubernetes-version', formerVersion])
 
   expect(code).toBe(2)
-  expect(err).toContain(kubernetes.defaultVersion)
+  expect(err).toContain(`cannot go back from ${kubernetes.defaultVersion}`)
 })
 
 test('a changed label alone makes the masters outdated', async () => {
