@@ -26,6 +26,7 @@ let page = ''
 let isReplaced = false
 
 const cloud = {
+  ...setup.cloud,
   observe: async () => ({ machines: [{ ...master }] }),
   host: async () => ({ run: async () => ({ stdout: page }) }),
   async power() {
