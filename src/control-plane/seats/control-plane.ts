@@ -4,7 +4,7 @@ import { ports } from '../../base/constants.ts'
 import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { isLegacy } from '../../core/legacy.ts'
-import { compareVersions, etcdUpgradeError } from '../../core/plan/versions.ts'
+import { etcdUpgradeError } from '../../core/plan/versions.ts'
 import { etcdMembers } from '../../kube/etcd/members.ts'
 import { type EtcdAccess, memberStatuses } from '../../kube/etcd/view.ts'
 import { versionError } from '../../spec/kubernetes-version.ts'
@@ -123,12 +123,11 @@ async function createBackupKey({ home, store, report, cloud, cluster }: SeatClus
   if (isElsewhere) await store.put(key, pem)
 }
 
-/** The way back is left to the plan, which refuses it in terms of Kubernetes. */
 async function refuseOldEtcd(access: EtcdAccess, version: string): Promise<void> {
   const next = componentVersions(version).etcd
   const etcd = etcdMembers(access)
   for (const { machine, version: runs } of await etcd.versions().finally(() => etcd.close())) {
-    const problem = compareVersions(runs, next) < 0 && etcdUpgradeError(runs, next)
+    const problem = etcdUpgradeError(runs, next)
     if (problem)
       throw new InvalidInputError(`${machine}: ${problem}`, [], 'Upgrade to an older Kubernetes first.')
   }

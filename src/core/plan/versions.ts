@@ -54,11 +54,13 @@ export function versionProblems(wanted: string, running: readonly string[]): Pro
 /** etcd 3.6 needs members that ran at least 3.5.26 before (https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/). */
 const leastBefore36 = '3.5.26'
 
-/** Why members of version `from` cannot become `to`; undefined when they can. */
+/**
+ * Why members of version `from` cannot be upgraded to `to`. An older `to` is no upgrade: kubeadm leaves such members
+ * alone, and `upgradeProblems` refuses the way back in terms of Kubernetes.
+ */
 export function etcdUpgradeError(from: string, to: string): string | undefined {
   const [before, after] = [versionNumbers(from), versionNumbers(to)]
   if (after[1] > before[1] + 1) return `etcd ${from} has to become ${before[0]}.${before[1] + 1} first`
-  if (after[1] < before[1]) return `etcd cannot go back from ${from} to ${to}`
   if (before[1] === 5 && after[1] === 6 && compareVersions(from, leastBefore36) < 0)
     return `etcd ${from} has to become ${leastBefore36} before ${to}`
   return undefined

@@ -120,7 +120,7 @@ describe('an upgrade', () => {
     ['3.5.26', '3.6.16', undefined],
     ['3.6.16', '3.7.4', undefined],
     ['3.5.26', '3.7.4', 'etcd 3.5.26 has to become 3.6 first'],
-    ['3.7.4', '3.6.16', 'etcd cannot go back from 3.7.4 to 3.6.16'],
+    ['3.7.4', '3.6.16', undefined],
   ])('etcd %s becomes %s', (from, to, fault) => {
     expect(etcdUpgradeError(from, to)).toBe(fault)
   })

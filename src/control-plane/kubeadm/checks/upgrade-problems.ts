@@ -41,10 +41,10 @@ export function programProblems(
   ]
 }
 
-/** kubeadm leaves a member alone that is newer than its own choice. Pure. */
+/** Pure. */
 export function etcdProblems(name: string, { statuses }: EtcdView, next: string): Problem[] {
   const runs = statuses.find(({ machine }) => machine.id === name)?.status?.version
-  const problem = runs && compareVersions(runs, next) < 0 ? etcdUpgradeError(runs, next) : undefined
+  const problem = runs && etcdUpgradeError(runs, next)
   if (!problem) return []
   return [
     error(
