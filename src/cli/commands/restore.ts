@@ -58,7 +58,8 @@ export function registerRestore(program: CliCommand, cli: Cli): void {
         cli.io.out(
           `${name} would be created again with Kubernetes ${declaration.cluster.spec.kubernetesVersion}.\n`,
         )
-        cli.io.out(`Groups: ${machines.join(', ')}\n`)
+        const hosts = declaration.cluster.spec.hosts?.map((host) => `${host.name} (${host.address})`)
+        cli.io.out(hosts ? `Hosts: ${hosts.join(', ')}\n` : `Groups: ${machines.join(', ')}\n`)
         cli.io.out(`Its data is from ${backup.id}, taken ${age} ago, and has ${backup.keys} keys.\n`)
         const destination = declaration.cluster.spec.backups?.destination
         if (destination)

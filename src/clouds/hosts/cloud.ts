@@ -133,7 +133,7 @@ export function findHost(
     throw new HoldfastError('machine-not-found', `There is no machine "${name}"`, { exitCode: 2 })
   const names = all.map(({ cluster }) => cluster.metadata.name).join(', ')
   throw new HoldfastError('machine-not-found', `Several clusters have a host "${name}": ${names}`, {
-    remedy: 'Name one with --name or in HOLDFAST_CLUSTER.',
+    remedy: 'Name one with --cluster or in HOLDFAST_CLUSTER.',
     exitCode: 2,
   })
 }

@@ -93,7 +93,7 @@ async function refuseOtherCluster({ store }: Operation, cluster: string): Promis
   const present = await store.get(keys.clusterSpec(cluster))
   if (!present || /^ {2}cloud: hosts$/m.test(present.value)) return
   throw new HoldfastError('cluster-exists', `Cluster ${cluster} already exists`, {
-    remedy: 'Choose another name with --name.',
+    remedy: 'Choose another name with --cluster.',
     exitCode: 4,
   })
 }

@@ -1,5 +1,5 @@
 import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
-import { examineHosts, observeHosts } from '../../control-plane/kubeadm/checks/check-hosts.ts'
+import { examineHosts, isForeign, observeHosts } from '../../control-plane/kubeadm/checks/check-hosts.ts'
 import { type Access, openAccess } from '../../control-plane/kubeadm/connect/access.ts'
 import type { KubeadmProvider } from '../../control-plane/kubeadm/provider.ts'
 import { withPresentRoles } from '../../core/healing/roles.ts'
@@ -24,6 +24,31 @@ import { type Operation, openCluster } from '../operation.ts'
 export async function checkHosts(operation: Operation, cluster: ClusterSpec): Promise<Problem[]> {
   const { name } = cluster.metadata
   return examineHosts(openAccess(name, hostsOf(cluster), operation), cluster)
+}
+
+/**
+ * A restore would give a running cluster the backup's declaration, and none of its data.
+ * @throws HoldfastError `cluster-exists`.
+ */
+export async function refuseRunningMasters(operation: Operation, cluster: ClusterSpec): Promise<void> {
+  const { metadata, spec } = cluster
+  if (!spec.hosts) return
+  const access = (await kubeadmOnHosts(operation)).access(cluster)
+  const { facts } = await observeHosts(access, spec.hosts, { needsApi: false })
+  const masters = [...facts].filter(
+    ([name, own]) => own.pods['kube-apiserver'] && isForeign(name, own, undefined),
+  )
+  if (masters.length === 0) return
+  const names = masters.map(([name]) => name).join(', ')
+  throw new HoldfastError(
+    'cluster-exists',
+    `The hosts of ${metadata.name} still have a control plane: ${names}`,
+    {
+      remedy:
+        'Nothing was changed. To put a backup into that cluster, use `holdfast host adopt` and `holdfast etcd restore`. To create it again, use new hosts.',
+      exitCode: 4,
+    },
+  )
 }
 
 export function hostsOf({ metadata, spec }: ClusterSpec) {

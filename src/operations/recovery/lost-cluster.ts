@@ -237,7 +237,7 @@ export async function refuseExisting(store: StateStore, { cluster, id }: Backup)
   await refuseUnfinishedDeletion(store, cluster)
   if (!(await store.get(keys.clusterSpec(cluster))) || (await store.get(keys.restoring(cluster)))) return
   throw new HoldfastError('cluster-exists', `Cluster ${cluster} already exists`, {
-    remedy: `To put the backup's data into it, use \`holdfast etcd restore ${id} --cluster ${cluster}\`. To create it again, delete it first.`,
+    remedy: `To put the backup's data into it, use \`holdfast etcd restore ${id} --cluster ${cluster}\`. To create it again, delete it first, or release it if it ran on your hosts.`,
     exitCode: 4,
   })
 }

@@ -1,11 +1,13 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { execa } from 'execa'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Backup } from '../../../src/state/backups/backup.ts'
 import { sh } from '../../e2e/support/administrator.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
 import { allowOnBridge } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
+import { blocksOf } from '../manual/blocks.ts'
 import { accessKey, type S3Server, startMinio } from './servers.ts'
 
 const bed = hostBed('a')
@@ -56,25 +58,48 @@ test("a host's agent copies its own backups to a bucket, and its key is in no pr
   )
 })
 
+test('the command of docs/backups.md finds the key for Secrets in a backup', async () => {
+  const [{ id, uuid }] = JSON.parse(await bed.run(['etcd', 'backup', 'now', 'farm', '-o', 'json']))
+  const cwd = await bed.newFolder()
+  await writeFile(join(cwd, 'backup.key'), await bed.run(['export', 'backup-key']))
+  const state = join(bed.computer, 'backups/farm', uuid, `${id}.state.age`)
+  await execa('age', ['--decrypt', '--identity=backup.key', '--output=state.json', state], { cwd })
+  const { commands } = blocksOf('backups').findLast(({ heading }) => heading === 'Without Holdfast')
+
+  const { stdout } = await execa('sh', ['-ec', `${commands}\ncat encryption.json`], { cwd })
+
+  expect(JSON.parse(stdout)).toEqual(
+    JSON.parse(await sh(bed.host('a'), 'cat /etc/kubernetes/apiserver/encryption.json')),
+  )
+})
+
 test('the host and the computer are lost: the bucket and the key bring the cluster back', async () => {
   await kubectl('create', 'secret', 'generic', 'treasure', '--from-literal=is=gold')
   await bed.run(['etcd', 'backup', 'now', 'farm'])
   const key = join(await bed.newFolder(), 'backup.key')
   await writeFile(key, await bed.run(['export', 'backup-key']))
-  await bed.replaceHosts('a')
-  await openServer()
-  bed.computer = await bed.newFolder()
-
-  bed.env = withKey
-  await bed.run([
+  const restore = [
     'restore',
     url,
     `--endpoint=${server.endpoint}`,
     '--name=farm',
     `--key=${key}`,
     '--accept-new-host-keys',
-    '--yes',
-  ])
+  ]
+  bed.env = withKey
+  // As long as the host runs, a rehearsal on another computer must leave it alone.
+  bed.computer = await bed.newFolder()
+  expect(await bed.run(restore)).toContain(`Hosts: host-a (${bed.host('a').ssh.address})`)
+  expect(await bed.start([...restore, '--yes'])).toMatchObject({
+    code: 4,
+    said: expect.stringContaining('still have a control plane: host-a'),
+  })
+  expect(JSON.parse(await bed.run(['get', 'clusters', '-o', 'json']))).toEqual([])
+  await bed.replaceHosts('a')
+  await openServer()
+  bed.computer = await bed.newFolder()
+
+  await bed.run([...restore, '--yes'])
   bed.env = {}
 
   expect(await kubectl('get', 'secret', 'treasure', '-o', 'jsonpath={.data.is}')).toBe(btoa('gold'))
