@@ -32,6 +32,7 @@ import { disassociateZones } from './hosted-zone.ts'
 import { consoleOf, machineAccess, terminate } from './instances.ts'
 import { deleteLeftoversOfServices, untilFree } from './leftovers.ts'
 import { observeCluster } from './observe.ts'
+import { missingPackages } from './packages.ts'
 import { type MachinePrograms, missingUploads } from './programs.ts'
 import { sshEntrance } from './ssh-entrance.ts'
 import type { StorePlace } from './stack/roles.ts'
@@ -255,15 +256,4 @@ const foreignStack = ({ cluster }: Declaration): Problem[] => {
   if (!stack) return []
   const message = `the stack ${stack} is only changed with \`cdk deploy\``
   return [warning('cluster.spec.aws.stack', message)]
-}
-
-/** The CDK is too large to install for every user. */
-function missingPackages(): Problem[] {
-  try {
-    import.meta.resolve('aws-cdk-lib/core')
-    return []
-  } catch {
-    const message = 'the packages for AWS are not installed'
-    return [blocker('host.packages', message, 'Run `holdfast --install-only`.')]
-  }
 }

@@ -12,6 +12,7 @@ import { checkSurge } from './groups.ts'
 import { associateZone } from './hosted-zone.ts'
 import { namesHostedZone } from './legacy.ts'
 import { createLinkedRoles, missingLinkedRoles } from './linked-roles.ts'
+import { requirePackages } from './packages.ts'
 import { newNatZones, placementOf, sharedNatProblems } from './placement.ts'
 import { accountProblems } from './preflight/account.ts'
 import { type LookedUp, lookUp } from './preflight/all.ts'
@@ -182,6 +183,7 @@ async function synthesize(
   deployed: Template | undefined,
   { images, vpc, zone }: LookedUp,
 ): Promise<Template> {
+  requirePackages()
   const [{ clusterTemplate }, agent] = await Promise.all([import('./stack/template.ts'), programs.agent()])
   return clusterTemplate({
     declaration,

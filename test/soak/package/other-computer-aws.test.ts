@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { cpSync } from 'node:fs'
+import { cpSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join, relative } from 'node:path'
@@ -13,6 +13,10 @@ import { otherComputer } from '../../base/system/other-computer.ts'
 
 /** The operator has to make these from the others, or must not need them. */
 const withheld = ['machine-root', 'containerd-template', 'images', 'bin', 'node']
+
+const withoutCdk = `require('node:module').registerHooks({
+  resolve: (name, context, next) => next(name.replace(/^aws-cdk-lib/, 'not-installed'), context),
+})`
 
 test.skipIf(whyNoMoto())(
   'an operator without root, /proc and GNU’s programs assembles the assets and deploys a stack',
@@ -60,6 +64,13 @@ test.skipIf(whyNoMoto())(
     const sizes = [...uploaded.matchAll(/<Size>(\d+)/g)].map(([, size]) => Number(size))
     // The agent, Node, and the archive with Kubernetes.
     expect(sizes.filter((size) => size > 100_000)).toHaveLength(3)
+    // The executable lacks the CDK.
+    const asMac = readFileSync(join(computer.folder, 'darwin.cjs'), 'utf8')
+    computer.give('darwin.cjs', `${asMac}\n${withoutCdk}`)
+    expect(await computer.holdfast('update', 'cluster', 'try')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('use the npm package'),
+    })
     expect(await computer.holdfast('delete', 'cluster', 'try', '--yes')).toMatchObject({ code: 0 })
   },
 )

@@ -1,0 +1,24 @@
+import { blocker, HoldfastError, type Problem } from '../../base/errors.ts'
+
+const remedy =
+  'In a clone, run `holdfast --install-only`. Otherwise use the npm package of Holdfast, with aws-cdk-lib and constructs.'
+
+/** The CDK is too large to install for every user, and the executable lacks it. */
+function hasCdk(): boolean {
+  try {
+    import.meta.resolve('aws-cdk-lib/core')
+    return true
+  } catch {
+    return false
+  }
+}
+
+export const missingPackages = (): Problem[] =>
+  hasCdk() ? [] : [blocker('host.packages', 'the packages for AWS are not installed', remedy)]
+
+/** A plan needs the CDK too once a stack exists, because it compares the templates. */
+export function requirePackages(): void {
+  if (hasCdk()) return
+  const message = 'The packages for AWS are not installed, so changes to the stack cannot be planned.'
+  throw new HoldfastError('host-packages-missing', message, { remedy })
+}
