@@ -91,7 +91,7 @@ const sourcesList = (env: NodeJS.ProcessEnv): string =>
  * Runs `action` with a folder of Debian's keys and a file of apt's sources, which may contain a password. apt reads the
  * keys as a user of its own, so they are in /tmp itself.
  */
-async function withAptFiles(
+export async function withAptFiles(
   env: NodeJS.ProcessEnv,
   action: (keys: string, sources: string) => Promise<unknown>,
 ): Promise<void> {

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { withAptFiles } from '../../../src/assets/machine-root.ts'
 import { localHost } from '../../../src/base/exec/local.ts'
 import { withHostLock } from '../../../src/base/system/host-lock.ts'
 
@@ -57,8 +58,10 @@ async function debian13(cache: string, packages: readonly string[]): Promise<str
     await onHost('rm', '-rf', '--one-file-system', draft)
     const mirror = process.env['HOLDFAST_DEBIAN_MIRROR']
     const words = ['--variant=minbase', `--include=${include}`, 'trixie', draft, ...(mirror ? [mirror] : [])]
-    // Packages need a folder for temporary files, and that of the tests does not exist in there.
-    await onHost('env', 'TMPDIR=/tmp', 'unshare', '--mount', 'mmdebstrap', ...words)
+    // The host may lack Debian's keys. Packages need a folder for temporary files, and that of the tests is not in there.
+    await withAptFiles(process.env, (keys) =>
+      onHost('env', 'TMPDIR=/tmp', 'unshare', '--mount', 'mmdebstrap', `--keyring=${keys}`, ...words),
+    )
     await rename(draft, root)
   })
   return root

@@ -51,7 +51,8 @@ test('a user without root, apt or a compiler gets everything for machines with a
     uid: nobody,
     gid: nobody,
     cwd: dir,
-    env: { PATH: dir, HOME: dir },
+    // `npm run` passes on the place of root's cache.
+    env: { PATH: dir, HOME: dir, npm_config_cache: join(dir, '.npm') },
   })
 
   const machines = new Map<string, number>()
