@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { execa } from 'execa'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { version } from '../../../src/base/version.ts'
 import { nodes, targetIn } from '../../e2e/support/client.ts'
 import { checkout, installDebian13, onHost, putFiles, userHome } from '../../e2e/support/debian-13.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
@@ -60,6 +61,18 @@ test('half a download leaves nothing, and several first starts at once all work'
 
   expect(started).toMatchObject(Array(3).fill({ exitCode: 0, stderr: '' }))
   expect(readdirSync(join(dir, 'releases'))).toHaveLength(1)
+})
+
+test.each([
+  ['a power cut has emptied its files', ['-exec', 'truncate', '--size=0', '{}', '+']],
+  ['a cleaner has deleted its Node.js', ['-name', 'node', '-delete']],
+])('it unpacks itself again after %s', async (_, damage) => {
+  await execa('find', [join(dir, 'releases'), '-type', 'f', ...damage])
+
+  expect(await startWith(linux, 'releases')).toMatchObject({ stdout: expect.stringContaining(version) })
+
+  expect(readdirSync(join(dir, 'releases'))).toHaveLength(1)
+  expect((await execa('find', [join(dir, 'releases'), '-mtime', '+1'])).stdout).toBe('')
 })
 
 describe('on a computer without Node.js', () => {
