@@ -10,13 +10,14 @@ mounts: []
 containerd: { system: false, user: false }
 provision:
   # Lima forwards the guest's loopback. So this relays it to the endpoint of the cluster in 10.213.0.0/24.
+  # Other clusters on a Mac often have port 6443.
   - mode: system
     script: |
       #!/bin/sh
       set -eu
       cat >/etc/systemd/system/holdfast-api.socket <<END
       [Socket]
-      ListenStream=127.0.0.1:6443
+      ListenStream=127.0.0.1:16443
       [Install]
       WantedBy=sockets.target
       END
