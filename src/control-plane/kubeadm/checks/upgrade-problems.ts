@@ -41,7 +41,6 @@ export function programProblems(
   ]
 }
 
-/** Pure. */
 export function etcdProblems(name: string, { statuses }: EtcdView, next: string): Problem[] {
   const runs = statuses.find(({ machine }) => machine.id === name)?.status?.version
   const problem = runs && etcdUpgradeError(runs, next)
