@@ -10,6 +10,7 @@ import { appObjects } from '../../features/fleet/app.ts'
 import {
   apply,
   appNamed,
+  deleteShop,
   east,
   hub,
   oneMachine,
@@ -47,10 +48,7 @@ beforeAll(async () => {
   await works()
 }, 35 * minutes)
 
-afterAll(async () => {
-  await holdfast(['delete', 'fleet', 'shop', '--yes'])
-  for (const cluster of clusters) await holdfast(['delete', 'cluster', cluster, '--yes'])
-})
+afterAll(deleteShop)
 
 afterEach(async ({ task }) => {
   if (task.result?.state !== 'fail') return

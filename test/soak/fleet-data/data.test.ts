@@ -6,7 +6,7 @@ import { homeFolder } from '../../e2e/support/place.ts'
 import { loadProbe } from '../../e2e/support/probe.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { appObjects } from '../../features/fleet/app.ts'
-import { apply, appNamed, east, hub, oneMachine, podsOn, west, works } from '../fleet/support.ts'
+import { apply, appNamed, deleteShop, east, hub, oneMachine, podsOn, west, works } from '../fleet/support.ts'
 
 const minutes = 60_000
 const podsOfDb = async () =>
@@ -22,10 +22,7 @@ beforeAll(async () => {
   expect(code, err).toBe(0)
 }, 35 * minutes)
 
-afterAll(async () => {
-  await holdfast(['delete', 'fleet', 'shop', '--yes'])
-  for (const cluster of [hub, east, west]) await holdfast(['delete', 'cluster', cluster, '--yes'])
-})
+afterAll(deleteShop)
 
 test('an application with a claim waits for its member, and the drill sees it come back', async () => {
   const drill = ['drill', 'run', 'kill-cluster', '--on', east, '--for', '30s']

@@ -103,3 +103,12 @@ export async function serveChart(chart: string) {
   const server = createServer(({ url = '' }, answer) => answer.end(readFileSync(join(folder, basename(url)))))
   return { url: `http://127.0.0.1:${await listen(server, '127.0.0.1')}`, stop: () => server.close() }
 }
+
+/** The next file would inherit a fleet that stays. */
+export async function deleteShop(): Promise<void> {
+  try {
+    await mustRun(['delete', 'fleet', 'shop', '--yes'])
+  } finally {
+    for (const cluster of [hub, east, west]) await holdfast(['delete', 'cluster', cluster, '--yes'])
+  }
+}

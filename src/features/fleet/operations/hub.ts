@@ -85,19 +85,9 @@ export async function clearHub(session: Session, fleet: Fleet, progress: Progres
     progress,
   )
   const ownCrds = `${crdsPath}?labelSelector=${encodeURIComponent(`${marks.fleet}=${fleet.name}`)}`
-  type Crd = {
-    spec: { group: string; names: { plural: string }; versions: { name: string; storage: boolean }[] }
-  }
-  for (const { spec } of (await api.list<Crd>(ownCrds)).items) {
-    const group = `/apis/${spec.group}/${spec.versions.find(({ storage }) => storage)?.name}`
-    for (const { metadata } of (await api.tryGet<{ items: Manifest[] }>(`${group}/${spec.names.plural}`))
-      ?.items ?? []) {
-      const namespace = metadata.namespace ? `/namespaces/${metadata.namespace}` : ''
-      await api.patch(`${group}${namespace}/${spec.names.plural}/${metadata.name}`, {
-        metadata: { finalizers: null },
-      })
-    }
-  }
+  // The apiserver refuses to list a new kind until its cache is ready, and objects vanish meanwhile.
+  for (const crd of (await api.list<Crd>(ownCrds)).items)
+    await retry(() => dropFinalizers(api, crd), waitOptions)
   await api.delete(ownCrds)
   await forgetImages(session, fleet)
   for (const object of hubFoundation(fleet).toReversed()) await deleteObject(api, object)
@@ -106,4 +96,19 @@ export async function clearHub(session: Session, fleet: Fleet, progress: Progres
       ? 'its namespace is being deleted'
       : hasAny(ownCrds, 'its CRDs are being deleted')
   await waitOn(session, fleet, left, progress)
+}
+
+interface Crd {
+  spec: { group: string; names: { plural: string }; versions: { name: string; storage: boolean }[] }
+}
+
+async function dropFinalizers(hub: KubeApi, { spec }: Crd): Promise<void> {
+  const group = `/apis/${spec.group}/${spec.versions.find(({ storage }) => storage)?.name}`
+  const { items = [] } = (await hub.tryGet<{ items: Manifest[] }>(`${group}/${spec.names.plural}`)) ?? {}
+  for (const { metadata } of items) {
+    const namespace = metadata.namespace ? `/namespaces/${metadata.namespace}` : ''
+    await hub.patch(`${group}${namespace}/${spec.names.plural}/${metadata.name}`, {
+      metadata: { finalizers: null },
+    })
+  }
 }
