@@ -2,7 +2,7 @@ import { registriesFolder, sandboxImage, stoppedFolder } from '../base/constants
 
 /**
  * How systemd runs the agent, on every cloud. A small heap, one arena, few threads and no top-tier compiler keep it
- * below 90 MB, including 56 MB of Node's own code.
+ * at 70 to 95 MB, including 56 MB of Node's own code.
  * KillMode=process: what the agent started (a restore, a shell) keeps running when the agent restarts.
  * The agent turns on the watchdog itself (`agent/program.ts`).
  */
