@@ -22,6 +22,7 @@ import {
   type HostsObservation,
   observeHosts,
   takeoverProblems,
+  unreachableProblems,
 } from './checks/check-hosts.ts'
 import { refusals } from './checks/refusals.ts'
 import { settingsProblems } from './checks/settings-problems.ts'
@@ -179,13 +180,12 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     async check(declaration) {
       if (!declaration.cluster.spec.hosts) return [noHosts]
       const { cluster, observation, steps, problems } = await planOf(declaration)
-      const { observed, unreachable } = observation
+      const { observed } = observation
       const isNew =
         nodesIn(steps, 'found-cluster').length > 0 &&
         !(await store.get(keys.masterFiles(cluster.metadata.name)))
-      const severity = observed ? 'warning' : 'error'
       return [
-        ...[...unreachable].map(([path, message]): Problem => ({ severity, path, message })),
+        ...unreachableProblems(observation, observed ? 'warning' : 'error'),
         ...(observed ? await refusals(access(cluster), cluster, observed, steps) : []),
         ...problems,
         ...(observed ? earlyKubeletProblems(observed, steps) : []),

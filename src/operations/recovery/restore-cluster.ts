@@ -16,7 +16,7 @@ import { exportedEntry } from '../access/admin-entry.ts'
 import { addContext, checkKubeconfig } from '../access/export-kubeconfig.ts'
 import { applyCluster } from '../cluster/apply.ts'
 import { checkMachine, fetchAssets } from '../cluster/prepare.ts'
-import { refuseRunningMasters } from '../hosts/hosts.ts'
+import { requireEmptyHosts } from '../hosts/hosts.ts'
 import { withLockedCluster, withOperationLock } from '../lock.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { withProvenSettings } from '../settings/proven.ts'
@@ -42,7 +42,7 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
   await withOperationLock(operation, cluster, async () => {
     await refuseExisting(store, backup)
     if (await store.get(keys.clusterSpec(cluster))) return
-    await refuseRunningMasters(operation, declaration.cluster)
+    await requireEmptyHosts(operation, declaration.cluster)
     const proven = withProvenSettings(declaration, lost.state)
     const message =
       'The backup declares settings that had not reached all machines. The cluster gets those from before that change.'

@@ -78,18 +78,16 @@ test('the host and the computer are lost: the bucket and the key bring the clust
   await bed.run(['etcd', 'backup', 'now', 'farm'])
   const key = join(await bed.newFolder(), 'backup.key')
   await writeFile(key, await bed.run(['export', 'backup-key']))
-  const restore = [
-    'restore',
-    url,
-    `--endpoint=${server.endpoint}`,
-    '--name=farm',
-    `--key=${key}`,
-    '--accept-new-host-keys',
-  ]
+  const withoutLogin = ['restore', url, `--endpoint=${server.endpoint}`, '--name=farm', `--key=${key}`]
+  const restore = [...withoutLogin, '--accept-new-host-keys']
   bed.env = withKey
   // As long as the host runs, a rehearsal on another computer must leave it alone.
   bed.computer = await bed.newFolder()
   expect(await bed.run(restore)).toContain(`Hosts: host-a (${bed.host('a').ssh.address})`)
+  expect(await bed.start([...withoutLogin, '--yes'])).toMatchObject({
+    code: 2,
+    said: expect.stringContaining('--accept-new-host-keys'),
+  })
   expect(await bed.start([...restore, '--yes'])).toMatchObject({
     code: 4,
     said: expect.stringContaining('still have a control plane: host-a'),

@@ -63,6 +63,11 @@ export async function observeHosts(
   return { observed, facts, unreachable }
 }
 
+export const unreachableProblems = (
+  { unreachable }: HostsObservation,
+  severity: Problem['severity'],
+): Problem[] => [...unreachable].map(([path, message]) => ({ severity, path, message }))
+
 /** Examines these hosts, and tries every connection that their declared roles need. Changes nothing there. */
 async function examine(
   access: Access,
@@ -269,7 +274,7 @@ export async function examineHosts(access: Access, cluster: ClusterSpec): Promis
   const names = (cluster.spec.hosts ?? []).map(({ name }) => name)
   const observation = await observeHosts(access, cluster.spec.hosts ?? [], { needsApi: false })
   const found = [
-    ...[...observation.unreachable].map(([path, message]): Problem => ({ severity: 'error', path, message })),
+    ...unreachableProblems(observation, 'error'),
     ...selinuxProblems(cluster, observation.facts, names),
     ...(await examine(access, cluster, observation, names)),
   ]
