@@ -1,7 +1,7 @@
 import { chmod, constants, copyFile, mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import { HoldfastError, hasCode } from '../base/errors.ts'
+import { HoldfastError, hasCode, messageOf } from '../base/errors.ts'
 import { sha256OfFile } from '../base/exec/local.ts'
 import { proxySettings, proxyVariables } from '../base/system/proxy.ts'
 import { type Architecture, nodeArch } from './architecture.ts'
@@ -45,7 +45,7 @@ async function copyInstalled(arch: Architecture, target: string): Promise<void> 
   await copyFile(installed, target, constants.COPYFILE_FICLONE)
 }
 
-/** If both ways fail, the error is that of npm, unless there is no npm. */
+/** Asks npm first, and then Node's own site. */
 export async function downloadNode(
   arch: Architecture,
   dir: string,
@@ -57,7 +57,9 @@ export async function downloadNode(
   } catch (ofNpm) {
     context.stop?.throwIfAborted()
     await downloadOfficial(arch, dir, context, site).catch((error: unknown) => {
-      throw hasCode(ofNpm, 'asset-command-missing') ? error : ofNpm
+      if (!hasCode(ofNpm, 'asset-command-failed')) throw error
+      const message = `${ofNpm.message}\nNode's own site failed too: ${messageOf(error)}`
+      throw new HoldfastError(ofNpm.code, message, { cause: error, remedy: ofNpm.remedy })
     })
   }
 }

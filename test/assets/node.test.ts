@@ -10,8 +10,8 @@ import { machineNode } from '../../src/assets/versions.ts'
 import { sha256Of } from '../../src/base/digest.ts'
 
 test.each([
-  ['without npm', undefined, '404'],
-  ['with a broken npm', '#!/bin/sh\necho token expired; exit 1', 'token expired'],
+  ['without npm', undefined, /404/],
+  ['with a broken npm', '#!/bin/sh\necho token expired; exit 1', /token expired.*404/s],
 ])('%s, the Node for machines comes from its own site', async (_, npm, reason) => {
   const folder = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
   const name = `node-v${machineNode.version}-linux-x64`
