@@ -1,7 +1,6 @@
 import { isIP } from 'node:net'
 import { ports } from '../../base/constants.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
-import { retry } from '../../base/until.ts'
 import {
   type ClusterConfiguration,
   isForMasters,
@@ -29,9 +28,6 @@ import { addPod, noPods } from './read-pods.ts'
 import { reasonOf, type Source } from './source.ts'
 
 const sizeMetric = 'apiserver_storage_size_bytes'
-const whileThrottled = { timeoutMs: 5_000, everyMs: 1_000 }
-const hasStatus = (error: unknown, status: number): boolean =>
-  error instanceof KubeApiError && error.status === status
 
 /** Reads the cluster. Whatever cannot be read becomes a gap, so this never fails because of the API. */
 export async function gather(source: Source, { exec }: { exec: boolean }): Promise<Facts> {
@@ -39,8 +35,9 @@ export async function gather(source: Source, { exec }: { exec: boolean }): Promi
   const attempt =
     (hidesLosses: boolean) =>
     <T>(what: string, read: () => Promise<T>): Promise<T | undefined> =>
-      retry(read, whileThrottled, (error) => !hasStatus(error, 429)).catch((error: unknown) => {
-        gaps.push({ what, reason: reasonOf(error), isForbidden: hasStatus(error, 403), hidesLosses })
+      read().catch((error: unknown) => {
+        const isForbidden = error instanceof KubeApiError && error.status === 403
+        gaps.push({ what, reason: reasonOf(error), isForbidden, hidesLosses })
         return undefined
       })
   const [needed, wanted] = [attempt(true), attempt(false)]

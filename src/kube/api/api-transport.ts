@@ -1,4 +1,5 @@
 import type { IncomingMessage } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { ConnectionError, consume, readLines, readText, sendRequest } from '../../base/system/http.ts'
 import { type KubeCredentials, rotatingAgent } from './credentials.ts'
@@ -46,6 +47,9 @@ export interface Transport {
   close(): void
 }
 
+/** An apiserver answers 429 when it is busy, and to the first list of a kind, until its cache has that kind. */
+const throttled = { attempts: 6, pauseMs: 1_000 }
+
 /** HTTPS with client certificates. Connections are reused, and every request has a time limit. */
 export function openTransport(connection: KubeConnection): Transport {
   const agents = rotatingAgent(connection, connection.proxy)
@@ -73,18 +77,23 @@ export function openTransport(connection: KubeConnection): Transport {
     })
 
   const send = async <T>(exchange: Exchange, use: (response: IncomingMessage) => Promise<T>): Promise<T> => {
+    const isRead = exchange.method === 'GET'
     const timeoutMs =
-      exchange.timeoutMs ??
-      (exchange.method === 'GET' ? undefined : connection.writeTimeoutMs) ??
-      defaultTimeoutMs
+      exchange.timeoutMs ?? (isRead ? undefined : connection.writeTimeoutMs) ?? defaultTimeoutMs
     const limit = AbortSignal.timeout(timeoutMs)
     const signal = exchange.signal ? AbortSignal.any([limit, exchange.signal]) : limit
     const where = `${exchange.method} ${connection.server}${exchange.path.split('?')[0]}`
+    const lastPause = performance.now() + timeoutMs - 2 * throttled.pauseMs
     for (let attempt = 1; ; attempt += 1) {
       try {
         return await use(await open(exchange, signal))
       } catch (error) {
-        if (error instanceof KubeApiError) throw error
+        if (error instanceof KubeApiError) {
+          const hasTime = attempt < throttled.attempts && performance.now() < lastPause
+          if (!(error.status === 429 && isRead && hasTime)) throw error
+          await sleep(throttled.pauseMs, undefined, { signal }).catch(() => {})
+          continue
+        }
         if (exchange.signal?.aborted) throw new KubeApiError(0, 'Aborted', `${where}: given up`, error)
         const broken = error instanceof ConnectionError ? error : undefined
         const reason = broken?.connected === false ? 'Unreachable' : 'Timeout'
@@ -92,7 +101,7 @@ export function openTransport(connection: KubeConnection): Transport {
           throw new KubeApiError(0, reason, `${where}: no answer within ${timeoutMs} ms`, error)
         }
         // The server may have closed a reused connection in the meantime. Reading again is safe.
-        if (broken?.reused && exchange.method === 'GET' && attempt <= 3) continue
+        if (broken?.reused && isRead && attempt <= 3) continue
         throw new KubeApiError(0, reason, `${where}: ${messageOf(error)}`, error)
       }
     }

@@ -1,21 +1,23 @@
 import { expect, test } from 'vitest'
 import { clearHub } from '../../../src/features/fleet/operations/hub.ts'
+import { kubeApiError } from '../../../src/kube/api/api-transport.ts'
 import { openMemoryStore } from '../../../src/state/store/memory.ts'
 
-test('a hub is cleared although the first list of a custom resource is refused', async () => {
+test('a hub is cleared although an object vanishes meanwhile', async () => {
   const crd = {
     spec: { group: 'x.io', names: { plural: 'sets' }, versions: [{ name: 'v1', storage: true }] },
   }
   const patched = []
-  let lists = 0
   const api = {
     list: async (path) => ({ items: path.includes('customresourcedefinitions') ? [crd] : [] }),
     async tryGet(path) {
       if (path !== '/apis/x.io/v1/sets') return undefined
-      if (lists++ === 0) throw new Error('storage is (re)initializing (429)')
-      return { items: [{ metadata: { name: 'one' } }] }
+      return { items: [{ metadata: { name: 'gone' } }, { metadata: { name: 'one' } }] }
     },
-    patch: async (path) => patched.push(path),
+    async patch(path) {
+      if (path.endsWith('gone')) throw kubeApiError(404, '', path)
+      patched.push(path)
+    },
     delete: async () => {},
   }
   const operation = { store: openMemoryStore(), stop: new AbortController().signal }

@@ -177,6 +177,25 @@ describe('failures', () => {
     })
   })
 
+  describe('a 429', () => {
+    const notYet = status(429, 'TooManyRequests', 'storage is (re)initializing')
+
+    test('is followed by another read', async () => {
+      handler = (request, response) =>
+        (received.length > 1 ? answer(200, { items: [1] }) : notYet)(request, response)
+
+      expect(await api.rawGet('/apis/x', { timeoutMs: 30_000 })).toBe('{"items":[1]}')
+    })
+
+    test('is the answer to a change, and to a read that has no time left', async () => {
+      handler = notYet
+
+      await expect(api.create('/apis/x', {})).rejects.toMatchObject({ status: 429 })
+      expect(received).toHaveLength(1)
+      await expect(api.rawGet('/apis/x', { timeoutMs: 3_500 })).rejects.toMatchObject({ status: 429 })
+    })
+  })
+
   test('an answer that is no Status keeps its text', async () => {
     handler = (_request, response) => response.writeHead(503).end('no server is available')
 

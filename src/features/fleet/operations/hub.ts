@@ -2,6 +2,7 @@ import { HoldfastError } from '../../../base/errors.ts'
 import type { Progress } from '../../../base/events.ts'
 import { retry, untilClear } from '../../../base/until.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
+import { ignoreKubeReason } from '../../../kube/api/api-transport.ts'
 import { applyObject, deleteObject } from '../apply-object.ts'
 import { observeCopy } from '../copies.ts'
 import { hubNamespace, hubPaths, marks } from '../engine-api.ts'
@@ -85,9 +86,7 @@ export async function clearHub(session: Session, fleet: Fleet, progress: Progres
     progress,
   )
   const ownCrds = `${crdsPath}?labelSelector=${encodeURIComponent(`${marks.fleet}=${fleet.name}`)}`
-  // The apiserver refuses to list a new kind until its cache is ready, and objects vanish meanwhile.
-  for (const crd of (await api.list<Crd>(ownCrds)).items)
-    await retry(() => dropFinalizers(api, crd), waitOptions)
+  for (const crd of (await api.list<Crd>(ownCrds)).items) await dropFinalizers(api, crd)
   await api.delete(ownCrds)
   await forgetImages(session, fleet)
   for (const object of hubFoundation(fleet).toReversed()) await deleteObject(api, object)
@@ -107,8 +106,7 @@ async function dropFinalizers(hub: KubeApi, { spec }: Crd): Promise<void> {
   const { items = [] } = (await hub.tryGet<{ items: Manifest[] }>(`${group}/${spec.names.plural}`)) ?? {}
   for (const { metadata } of items) {
     const namespace = metadata.namespace ? `/namespaces/${metadata.namespace}` : ''
-    await hub.patch(`${group}${namespace}/${spec.names.plural}/${metadata.name}`, {
-      metadata: { finalizers: null },
-    })
+    const path = `${group}${namespace}/${spec.names.plural}/${metadata.name}`
+    await hub.patch(path, { metadata: { finalizers: null } }).catch(ignoreKubeReason('NotFound'))
   }
 }
