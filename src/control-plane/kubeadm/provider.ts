@@ -22,7 +22,6 @@ import {
   type HostsObservation,
   observeHosts,
   takeoverProblems,
-  unreachableProblems,
 } from './checks/check-hosts.ts'
 import { refusals } from './checks/refusals.ts'
 import { settingsProblems } from './checks/settings-problems.ts'
@@ -180,12 +179,13 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     async check(declaration) {
       if (!declaration.cluster.spec.hosts) return [noHosts]
       const { cluster, observation, steps, problems } = await planOf(declaration)
-      const { observed } = observation
+      const { observed, unreachable } = observation
       const isNew =
         nodesIn(steps, 'found-cluster').length > 0 &&
         !(await store.get(keys.masterFiles(cluster.metadata.name)))
+      const severity = observed ? 'warning' : 'error'
       return [
-        ...unreachableProblems(observation, observed ? 'warning' : 'error'),
+        ...unreachable.map((problem): Problem => ({ ...problem, severity })),
         ...(observed ? await refusals(access(cluster), cluster, observed, steps) : []),
         ...problems,
         ...(observed ? earlyKubeletProblems(observed, steps) : []),

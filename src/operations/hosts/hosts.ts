@@ -4,7 +4,6 @@ import {
   isForeign,
   observeHosts,
   takeoverProblems,
-  unreachableProblems,
 } from '../../control-plane/kubeadm/checks/check-hosts.ts'
 import { type Access, openAccess } from '../../control-plane/kubeadm/connect/access.ts'
 import type { KubeadmProvider } from '../../control-plane/kubeadm/provider.ts'
@@ -55,7 +54,7 @@ export async function requireEmptyHosts(operation: Operation, cluster: ClusterSp
     })
   }
   throwOnProblems(
-    [...unreachableProblems(observation, 'error'), ...takeoverProblems(cluster, observation)],
+    [...observation.unreachable, ...takeoverProblems(cluster, observation)],
     `${metadata.name} cannot be restored on these hosts`,
   )
 }

@@ -76,7 +76,7 @@ function effectOf(
 }
 
 function carryOut(cluster: ClusterSpec, before: readonly HostNode[], mostSteps?: number): HostNode[] {
-  const observation = { observed: undefined, facts: seenWith().facts, unreachable: new Map() }
+  const observation = { observed: undefined, facts: seenWith().facts, unreachable: [] }
   return withSpares(plan(cluster, before), cluster, observation, [])
     .slice(0, mostSteps)
     .reduce(
@@ -158,7 +158,7 @@ describe('a spare is prepared', () => {
     votersAfter: 3,
   })
   const prepared = (steps: ConvertStep[], current: string[], observed = seenWith()): string[] => {
-    const observation = { observed, facts: observed.facts, unreachable: new Map() }
+    const observation = { observed, facts: observed.facts, unreachable: [] }
     return lines(withSpares(steps, clusterWith('abc+d'), observation, current))
   }
 

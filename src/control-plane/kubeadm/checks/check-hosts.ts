@@ -1,5 +1,5 @@
 import { basename } from 'node:path'
-import { error, messageOf, type Problem, warning } from '../../../base/errors.ts'
+import { error, HoldfastError, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import { ownApiserver } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn, sparesToExamine } from '../../../core/plan/convert.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
@@ -25,7 +25,8 @@ export interface HostsObservation {
   observed: ObservedCluster | undefined
   /** Of every host that answers, also if it is no node yet. */
   facts: ReadonlyMap<string, HostFacts>
-  unreachable: ReadonlyMap<string, string>
+  /** One error for each host that does not answer. */
+  unreachable: readonly Problem[]
 }
 
 /** A cluster exists as soon as one of its masters has an apiserver. Hosts that are not nodes yet are asked directly. */
@@ -42,15 +43,18 @@ export async function observeHosts(
   const isHalfFounded = (own: HostFacts): boolean => own.files.includes('holdfast-founding')
   const observed = cluster && [...cluster.facts.values()].some(isHalfFounded) ? undefined : cluster
   const facts = new Map(observed?.facts)
-  const unreachable = new Map(
-    observed?.nodes.flatMap(({ name, unreachable: why }) => (why ? [[name, why] as const] : [])),
+  const unreachable = (observed?.nodes ?? []).flatMap(({ name, unreachable: why }) =>
+    why ? error(name, why) : [],
   )
   const others = hosts.filter(({ name }) => !observed?.nodes.some((node) => node.name === name))
   await Promise.all(
     others.map(({ name, address }) =>
       readHostFacts(access.hostOf(name, address)).then(
         (own) => facts.set(name, own),
-        (error: unknown) => unreachable.set(name, messageOf(error)),
+        (why: unknown) =>
+          unreachable.push(
+            error(name, messageOf(why), why instanceof HoldfastError ? why.remedy : undefined),
+          ),
       ),
     ),
   )
@@ -62,11 +66,6 @@ export async function observeHosts(
     throw failure
   return { observed, facts, unreachable }
 }
-
-export const unreachableProblems = (
-  { unreachable }: HostsObservation,
-  severity: Problem['severity'],
-): Problem[] => [...unreachable].map(([path, message]) => ({ severity, path, message }))
 
 /** Examines these hosts, and tries every connection that their declared roles need. Changes nothing there. */
 async function examine(
@@ -274,7 +273,7 @@ export async function examineHosts(access: Access, cluster: ClusterSpec): Promis
   const names = (cluster.spec.hosts ?? []).map(({ name }) => name)
   const observation = await observeHosts(access, cluster.spec.hosts ?? [], { needsApi: false })
   const found = [
-    ...unreachableProblems(observation, 'error'),
+    ...observation.unreachable,
     ...selinuxProblems(cluster, observation.facts, names),
     ...(await examine(access, cluster, observation, names)),
   ]
