@@ -1,10 +1,5 @@
 import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
-import {
-  examineHosts,
-  isForeign,
-  observeHosts,
-  takeoverProblems,
-} from '../../control-plane/kubeadm/checks/check-hosts.ts'
+import { examineHosts, observeHosts } from '../../control-plane/kubeadm/checks/check-hosts.ts'
 import { type Access, openAccess } from '../../control-plane/kubeadm/connect/access.ts'
 import type { KubeadmProvider } from '../../control-plane/kubeadm/provider.ts'
 import { withPresentRoles } from '../../core/healing/roles.ts'
@@ -18,7 +13,6 @@ import { declaredClusters, readDeclared } from '../../state/declared.ts'
 import { carryOutSteps } from '../carry-out.ts'
 import { actOn } from '../cluster/act.ts'
 import { changeCluster } from '../cluster/change.ts'
-import { throwOnProblems } from '../cluster/create.ts'
 import { lossWarnings } from '../cluster/losses.ts'
 import type { Plan } from '../cluster/plan.ts'
 import { writeDeclared } from '../cluster/replace.ts'
@@ -30,33 +24,6 @@ import { type Operation, openCluster } from '../operation.ts'
 export async function checkHosts(operation: Operation, cluster: ClusterSpec): Promise<Problem[]> {
   const { name } = cluster.metadata
   return examineHosts(openAccess(name, hostsOf(cluster), operation), cluster)
-}
-
-/**
- * A restore would give a running cluster the backup's declaration, and none of its data. Once it has begun, it cannot
- * tell that cluster from its own, so every host must be seen to be empty before.
- * @throws HoldfastError `cluster-exists`, `invalid-input`.
- */
-export async function requireEmptyHosts(operation: Operation, cluster: ClusterSpec): Promise<void> {
-  const { metadata, spec } = cluster
-  if (!spec.hosts) return
-  const access = (await kubeadmOnHosts(operation)).access(cluster)
-  const observation = await observeHosts(access, spec.hosts, { needsApi: false })
-  const masters = [...observation.facts].flatMap(([name, own]) =>
-    own.pods['kube-apiserver'] && isForeign(name, own, undefined) ? name : [],
-  )
-  if (masters.length > 0) {
-    const message = `The hosts of ${metadata.name} still have a control plane: ${masters.join(', ')}`
-    throw new HoldfastError('cluster-exists', message, {
-      remedy:
-        'Nothing was changed. To put a backup into that cluster, use `holdfast host adopt` and `holdfast etcd restore`. To create it again, use new hosts.',
-      exitCode: 4,
-    })
-  }
-  throwOnProblems(
-    [...observation.unreachable, ...takeoverProblems(cluster, observation)],
-    `${metadata.name} cannot be restored on these hosts`,
-  )
 }
 
 export function hostsOf({ metadata, spec }: ClusterSpec) {

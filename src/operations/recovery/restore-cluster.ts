@@ -1,5 +1,5 @@
 import { kubernetes } from '../../base/constants.ts'
-import { messageOf } from '../../base/errors.ts'
+import { InvalidInputError, messageOf } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import { withVersion } from '../../spec/change.ts'
@@ -8,6 +8,7 @@ import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
 import { backupPublicKey } from '../../state/backups/operator-key.ts'
 import type { ClusterState } from '../../state/backups/state.ts'
+import { readDeclared } from '../../state/declared.ts'
 import { seatFormat } from '../../state/store/etcd-records.ts'
 import { keys } from '../../state/store/keys.ts'
 import { restoringFormat } from '../../state/store/marks.ts'
@@ -16,7 +17,7 @@ import { exportedEntry } from '../access/admin-entry.ts'
 import { addContext, checkKubeconfig } from '../access/export-kubeconfig.ts'
 import { applyCluster } from '../cluster/apply.ts'
 import { checkMachine, fetchAssets } from '../cluster/prepare.ts'
-import { requireEmptyHosts } from '../hosts/hosts.ts'
+import { journaledKinds } from '../journal.ts'
 import { withLockedCluster, withOperationLock } from '../lock.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { withProvenSettings } from '../settings/proven.ts'
@@ -24,6 +25,7 @@ import { finishRestore } from './finish-restore.ts'
 import { type LostCluster, refuseExisting } from './lost-cluster.ts'
 import { rebuildEtcd, surveyData } from './rebuild.ts'
 import { rebuildFrom } from './restore.ts'
+import { refuseRunningMasters } from './running-masters.ts'
 
 type Networking = ClusterSpec['spec']['networking']
 
@@ -39,16 +41,7 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
   await checkKubeconfig(operation)
   await checkWritable(store)
   const declaration = await withAssets(operation, lost.declaration)
-  await withOperationLock(operation, cluster, async () => {
-    await refuseExisting(store, backup)
-    if (await store.get(keys.clusterSpec(cluster))) return
-    await requireEmptyHosts(operation, declaration.cluster)
-    const proven = withProvenSettings(declaration, lost.state)
-    const message =
-      'The backup declares settings that had not reached all machines. The cluster gets those from before that change.'
-    if (proven) warn(operation.report, message)
-    await writeState(operation, { ...lost, declaration, ...proven })
-  })
+  await withOperationLock(operation, cluster, () => declare(operation, { ...lost, declaration }))
   await backupPublicKey(operation.home, lost.privateKey)
   await applyCluster(operation, cluster, { keepsDestination: true, keepsCharts: true })
   const created = await withLockedCluster(operation, cluster, async (opened, lock) => {
@@ -70,6 +63,29 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
   await store.delete(keys.masterFiles(cluster))
   await store.delete(keys.restoring(cluster))
   return addContext(operation, await exportedEntry(operation, created))
+}
+
+/** Stores the cluster's records, unless an earlier attempt has. Its hosts are checked until the first one is changed. */
+async function declare(operation: Operation, lost: LostCluster): Promise<void> {
+  const { store } = operation
+  const { cluster } = lost.backup
+  await refuseExisting(store, lost.backup)
+  const stored = (await store.get(keys.clusterSpec(cluster))) && (await readDeclared(store, cluster))
+  if (stored && (await journaledKinds(store, cluster)).includes('update')) return
+  const unreachable = await refuseRunningMasters(operation, (stored ?? lost).declaration.cluster)
+  if (!stored) {
+    const proven = withProvenSettings(lost.declaration, lost.state)
+    const message =
+      'The backup declares settings that had not reached all machines. The cluster gets those from before that change.'
+    if (proven) warn(operation.report, message)
+    await writeState(operation, { ...lost, ...proven })
+  }
+  if (unreachable.length === 0) return
+  throw new InvalidInputError(
+    `Not every host of ${cluster} can be reached`,
+    [...unreachable],
+    `Fix that, or change the hosts with \`holdfast edit cluster ${cluster}\`. Then run the same command again.`,
+  )
 }
 
 /** If the declared patch cannot be downloaded, the one that this release can build takes its place. */

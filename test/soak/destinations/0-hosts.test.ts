@@ -23,6 +23,11 @@ const kubectl = (...words: string[]) => bed.run(['kubectl', '--name', 'farm', ..
 const backups = async (): Promise<Backup[]> =>
   JSON.parse(await bed.run(['etcd', 'backups', 'farm', '-o', 'json']))
 
+async function editAddress(from: string, to: string): Promise<void> {
+  bed.env = { ...withKey, EDITOR: `sed -i s/${from}/${to}/` }
+  await bed.run(['edit', 'cluster', 'farm'])
+}
+
 beforeAll(async () => {
   server = await startMinio(bed.address(1))
   await openServer()
@@ -88,6 +93,14 @@ test('the host and the computer are lost: the bucket and the key bring the clust
     code: 2,
     said: expect.stringContaining('--accept-new-host-keys'),
   })
+  const own = bed.host('a').ssh.address
+  const nobody = bed.address(99)
+  await editAddress(own, nobody)
+  expect(await bed.start([...restore, '--yes'])).toMatchObject({
+    code: 2,
+    said: expect.stringContaining(nobody),
+  })
+  await editAddress(nobody, own)
   expect(await bed.start([...restore, '--yes'])).toMatchObject({
     code: 4,
     said: expect.stringContaining('still have a control plane: host-a'),

@@ -239,7 +239,9 @@ export function takeoverProblems({ spec }: ClusterSpec, { observed, facts }: Hos
     ...foreign.map(([name, { nodeName }]) =>
       error(
         name,
-        `${name} is already the node ${nodeName ?? 'of a cluster'}, and not this cluster's ${name}`,
+        (nodeName ?? name) === name
+          ? `${name} is already a node of another cluster`
+          : `${name} is already the node ${nodeName}, and not this cluster's ${name}`,
         'Correct its address, or run `kubeadm reset` there.',
       ),
     ),
