@@ -59,7 +59,7 @@ export async function downloadNode(
     await downloadOfficial(arch, dir, context, site).catch((error: unknown) => {
       if (!hasCode(ofNpm, 'asset-command-failed')) throw error
       const message = `${ofNpm.message}\nNode's own site failed too: ${messageOf(error)}`
-      throw new HoldfastError(ofNpm.code, message, { cause: error, remedy: ofNpm.remedy })
+      throw new HoldfastError('asset-command-failed', message, { cause: error, remedy: ofNpm.remedy })
     })
   }
 }
