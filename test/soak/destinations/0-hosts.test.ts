@@ -94,13 +94,13 @@ test('the host and the computer are lost: the bucket and the key bring the clust
     said: expect.stringContaining('--accept-new-host-keys'),
   })
   const own = bed.host('a').ssh.address
-  const nobody = bed.address(99)
-  await editAddress(own, nobody)
+  const unused = bed.address(99)
+  await editAddress(own, unused)
   expect(await bed.start([...restore, '--yes'])).toMatchObject({
     code: 2,
-    said: expect.stringContaining(nobody),
+    said: expect.stringContaining(unused),
   })
-  await editAddress(nobody, own)
+  await editAddress(unused, own)
   expect(await bed.start([...restore, '--yes'])).toMatchObject({
     code: 4,
     said: expect.stringContaining('still have a control plane: host-a'),
