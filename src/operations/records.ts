@@ -41,6 +41,20 @@ export async function refuseNewerRecords(store: StateStore, cluster: string): Pr
 }
 
 /**
+ * Deletes a cluster's records under the operation lock, which stays until it is released.
+ * @param last what a repeated command needs, in the order of deletion
+ */
+export async function deleteRecords(
+  store: StateStore,
+  cluster: string,
+  last: readonly string[] = [],
+): Promise<void> {
+  const kept = [...last, keys.lock(cluster, 'operation')]
+  const others = (await store.list(keys.cluster(cluster))).filter((key) => !kept.includes(key))
+  for (const key of [...others, ...last]) await store.delete(key)
+}
+
+/**
  * Changes a record by compare-and-swap, and tries again if someone else changed it first.
  * @returns the record before the change; undefined if there is none
  * @throws StoreConflictError after the last attempt

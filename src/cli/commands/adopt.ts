@@ -123,7 +123,7 @@ export function registerRelease(parent: CliCommand, cli: Cli): void {
       const name = cli.namedHere(argument, options)
       if (name === undefined)
         throw new InvalidInputError('Name the cluster to release', [], 'Use `holdfast host release NAME`.')
-      const { releaseCluster } = await import('../../operations/hosts/adopt.ts')
+      const { releaseCluster } = await import('../../operations/hosts/release.ts')
       await cli.operate(options, (operation) => releaseCluster(operation, name))
       cli.io.out(`Holdfast no longer manages ${cli.colours.bold(name)}. Its hosts keep running.\n`)
     })

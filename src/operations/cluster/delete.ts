@@ -14,6 +14,7 @@ import { checkKubeconfig, removeKubeconfig } from '../access/export-kubeconfig.t
 import { type Act, carryOutSteps } from '../carry-out.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
 import { clusterOf, type Operation } from '../operation.ts'
+import { deleteRecords } from '../records.ts'
 import { lossWarnings } from './losses.ts'
 
 /** More rounds than any deletion needs. Machines that were just starting are found in the next round. */
@@ -93,7 +94,8 @@ export async function deleteCluster(
       await forgetCredentials(operation.home, cluster)
     }
     await refuseLostLock(lock, cluster)
-    await removeFromStore(operation, cluster)
+    await markDeletion(operation, cluster)
+    await deleteRecords(operation.store, cluster, [keys.clusterSpec(cluster), keys.deletion(cluster)])
   })
 }
 
@@ -150,19 +152,6 @@ async function removeEverything(
 /** Call this before deleting anything that cannot be created again. */
 const markDeletion = ({ store }: Operation, cluster: string): Promise<unknown> =>
   store.put(keys.deletion(cluster), deletionFormat.write({}))
-
-/**
- * Deletes the cluster's declaration second to last and the deletion mark last; the lock is released after that. Until
- * then, the deletion can be repeated.
- */
-async function removeFromStore(operation: Operation, cluster: string): Promise<void> {
-  const { store } = operation
-  await markDeletion(operation, cluster)
-  const last = [keys.clusterSpec(cluster), keys.deletion(cluster)]
-  const kept = [...last, keys.lock(cluster, 'operation')]
-  for (const key of await store.list(keys.cluster(cluster))) if (!kept.includes(key)) await store.delete(key)
-  for (const key of last) await store.delete(key)
-}
 
 /** Works even if the declaration is unreadable, because a deletion must always be possible. */
 async function cloudOf(operation: Operation, cluster: string): Promise<Cloud> {

@@ -1,4 +1,4 @@
-import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
 import { connectTo } from '../../clouds/ssh.ts'
 import { openAccess, type SshSettings } from '../../control-plane/kubeadm/connect/access.ts'
@@ -8,12 +8,10 @@ import { type HostFacts, readHostFacts } from '../../control-plane/kubeadm/obser
 import { listNodes, nameOf } from '../../control-plane/kubeadm/observe/nodes.ts'
 import type { ObservedCluster } from '../../control-plane/kubeadm/observe/observe.ts'
 import { clusterIn } from '../../control-plane/kubeadm/settings.ts'
-import { releaseHost } from '../../control-plane/kubeadm/steps/start-agents.ts'
 import { untilReady } from '../../control-plane/kubeadm/steps/step-context.ts'
-import { isPlugin } from '../../spec/networking.ts'
 import type { HostSpec } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
-import { readDeclared, tryReadDeclared } from '../../state/declared.ts'
+import { tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { checkWritable } from '../../state/store/open.ts'
 import type { Operation } from '../operation.ts'
@@ -130,32 +128,4 @@ async function readMaster(
     await untilReady(openAccess(host.name, [entry], operation), host)
   })
   return facts
-}
-
-/** Forgets a cluster and removes its agents. Its hosts keep running. @throws HoldfastError `not-on-hosts`. */
-export async function releaseCluster(operation: Operation, cluster: string): Promise<void> {
-  const { store, report } = operation
-  const { declaration } = await readDeclared(store, cluster)
-  const { hosts, networking } = declaration.cluster.spec
-  if (!hosts) {
-    throw new HoldfastError('not-on-hosts', `The machines of ${cluster} are not existing hosts`, {
-      remedy: `Use \`holdfast delete cluster ${cluster}\` to delete it.`,
-      exitCode: 2,
-    })
-  }
-  const kubeadm = await kubeadmOnHosts(operation)
-  const { hostOf } = kubeadm.access(declaration.cluster)
-  await Promise.all(
-    hosts.map(({ name, address }) =>
-      releaseHost(kubeadm, hostOf(name, address), !isPlugin(networking.kind)).catch((error: unknown) =>
-        report({ type: 'warning', message: `${name} may still have its agent. ${messageOf(error)}` }),
-      ),
-    ),
-  )
-  if (!isPlugin(networking.kind))
-    report({
-      type: 'warning',
-      message: 'Without agents, NetworkPolicies are no longer enforced, and new nodes get no pod network.',
-    })
-  for (const key of await store.list(keys.cluster(cluster))) await store.delete(key)
 }

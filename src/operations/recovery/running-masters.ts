@@ -1,10 +1,11 @@
 import { HoldfastError, type Problem } from '../../base/errors.ts'
-import { observeHosts } from '../../control-plane/kubeadm/checks/check-hosts.ts'
+import { observeHosts, servesCluster } from '../../control-plane/kubeadm/checks/check-hosts.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
 import { kubeadmOnHosts } from '../hosts/hosts.ts'
 import type { Operation } from '../operation.ts'
+import { deleteRecords } from '../records.ts'
 
 /**
  * A restore would give a running cluster the backup's declaration, and none of its data. So if it finds one, it also
@@ -21,9 +22,7 @@ export async function refuseRunningMasters(
   if (!spec.hosts) return []
   const access = (await kubeadmOnHosts(operation)).access(cluster)
   const { facts, unreachable } = await observeHosts(access, spec.hosts, { needsApi: false })
-  const masters = [...facts].flatMap(([name, { pods, files }]) =>
-    pods['kube-apiserver'] && !files.includes('holdfast-founding') ? name : [],
-  )
+  const masters = [...facts].flatMap(([name, own]) => (servesCluster(own) ? name : []))
   if (masters.length === 0) return unreachable
   await forgetAttempts(operation.store, metadata.name)
   const message = `The hosts of ${metadata.name} still have a control plane: ${masters.join(', ')}`
@@ -38,6 +37,5 @@ export async function refuseRunningMasters(
 async function forgetAttempts(store: StateStore, cluster: string): Promise<void> {
   if (!(await store.get(keys.restoring(cluster)))) return
   await store.delete(keys.clusterSpec(cluster))
-  for (const key of await store.list(keys.cluster(cluster)))
-    if (key !== keys.lock(cluster, 'operation')) await store.delete(key)
+  await deleteRecords(store, cluster)
 }

@@ -29,6 +29,12 @@ export interface HostsObservation {
   unreachable: readonly Problem[]
 }
 
+const isHalfFounded = (own: HostFacts): boolean => own.files.includes('holdfast-founding')
+
+/** Whether the host has the apiserver of a cluster that was founded completely. Pure. */
+export const servesCluster = (own: HostFacts): boolean =>
+  own.pods['kube-apiserver'] !== undefined && !isHalfFounded(own)
+
 /** A cluster exists as soon as one of its masters has an apiserver. Hosts that are not nodes yet are asked directly. */
 export async function observeHosts(
   access: Access,
@@ -40,7 +46,6 @@ export async function observeHosts(
     failure = error
     return undefined
   })
-  const isHalfFounded = (own: HostFacts): boolean => own.files.includes('holdfast-founding')
   const observed = cluster && [...cluster.facts.values()].some(isHalfFounded) ? undefined : cluster
   const facts = new Map(observed?.facts)
   const unreachable = (observed?.nodes ?? []).flatMap(({ name, unreachable: why }) =>
@@ -58,12 +63,7 @@ export async function observeHosts(
       ),
     ),
   )
-  if (
-    needsApi &&
-    !cluster &&
-    [...facts.values()].some((own) => own.pods['kube-apiserver'] && !isHalfFounded(own))
-  )
-    throw failure
+  if (needsApi && !cluster && [...facts.values()].some(servesCluster)) throw failure
   return { observed, facts, unreachable }
 }
 
@@ -220,7 +220,7 @@ export function selinuxProblems(
 
 /** Whether the host is a node of another cluster, or a different node of this one. Pure. */
 export function isForeign(name: string, own: HostFacts, observed: ObservedCluster | undefined): boolean {
-  if (!own.files.includes('kubelet.conf') || own.files.includes('holdfast-founding')) return false
+  if (!own.files.includes('kubelet.conf') || isHalfFounded(own)) return false
   const isOurs = [...(observed?.facts.values() ?? [])].some(({ authority }) => authority === own.authority)
   return !isOurs || (own.nodeName ?? name) !== name
 }
