@@ -187,6 +187,13 @@ describe('failures', () => {
       expect(await api.rawGet('/apis/x', { timeoutMs: 30_000 })).toBe('{"items":[1]}')
     })
 
+    test('is the answer after six reads', async () => {
+      handler = notYet
+
+      await expect(api.rawGet('/apis/x', { timeoutMs: 60_000 })).rejects.toMatchObject({ status: 429 })
+      expect(received).toHaveLength(6)
+    }, 30_000)
+
     test('is the answer to a change, and to a read that has no time left', async () => {
       handler = notYet
 
