@@ -30,7 +30,8 @@ export async function withOperationLock<T>(
   action: (lock: HeldLock) => Promise<T>,
   options?: LockOptions,
 ): Promise<T> {
-  return withStoreLock(operation, cluster, async (lock) => {
+  const taken = await waitForLock(operation, cluster, 'operation', operationWaitMs)
+  return held(taken, async (lock) => {
     await refuseNewerRecords(operation.store, cluster)
     // A damaged declaration is reported by the action.
     const declared = await tryReadDeclared(operation.store, cluster).catch(rethrowTooNew)
@@ -39,14 +40,7 @@ export async function withOperationLock<T>(
   })
 }
 
-/** The part of that lock that needs no machines. It only excludes operations that use the same state store. */
-export const withStoreLock = async <T>(
-  operation: Operation,
-  cluster: string,
-  action: (lock: HeldLock) => Promise<T>,
-): Promise<T> => held(await waitForLock(operation, cluster, 'operation', operationWaitMs), action)
-
-/** The whole lock, for an action that needs the cluster. It is opened under the lock, because the wait for it may be long. */
+/** The same for an action that needs the cluster. It is opened under the lock, because the wait for it may be long. */
 export const withLockedCluster = <T>(
   operation: Operation,
   name: string,

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { releaseCluster } from '../../src/operations/hosts/release.ts'
-import { withStoreLock } from '../../src/operations/lock.ts'
+import { withOperationLock } from '../../src/operations/lock.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { type TestOperation, testOperation } from './support.ts'
 
@@ -23,10 +23,12 @@ function deadHost(name: string) {
   return { name, run: () => Promise.reject(new Error('no answer')) }
 }
 
-function release() {
-  const provider = { access: () => ({ hostOf: deadHost }) }
-  return releaseCluster({ ...setup.another(), controlPlaneProvider: async () => provider }, 'farm')
+function onHosts(withOperatorLock = (_, action) => action()) {
+  const provider = { access: () => ({ hostOf: deadHost }), withOperatorLock }
+  return { ...setup.another(), controlPlaneProvider: async () => provider }
 }
+
+const release = (operation = onHosts()) => releaseCluster(operation, 'farm')
 
 beforeEach(async () => {
   setup = testOperation()
@@ -36,7 +38,7 @@ beforeEach(async () => {
 afterEach(() => setup.remove())
 
 test('a release waits for another operation, and includes the host that it added', async () => {
-  const { released } = await withStoreLock(setup.operation, 'farm', async () => {
+  const { released } = await withOperationLock(onHosts(), 'farm', async () => {
     const released = release()
     await vi.waitUntil(() => setup.notes().length > 0 || asked.length > 0, 10_000)
     await declareHosts('a', 'b')
@@ -46,6 +48,13 @@ test('a release waits for another operation, and includes the host that it added
 
   expect(asked).toEqual(['a', 'b'])
   expect(await setup.operation.store.list('')).toEqual([])
+})
+
+test('a release changes nothing while another operator changes the cluster', async () => {
+  await expect(release(onHosts(() => Promise.reject(new Error('busy'))))).rejects.toThrow('busy')
+
+  expect(asked).toEqual([])
+  expect(await setup.operation.store.list('')).toEqual([keys.clusterSpec('farm')])
 })
 
 test('a release that was killed can be run again, and leaves no key behind', async () => {

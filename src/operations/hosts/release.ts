@@ -5,7 +5,7 @@ import { isPlugin } from '../../spec/networking.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { readDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
-import { withStoreLock } from '../lock.ts'
+import { refuseLostLock, withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
 import { deleteRecords } from '../records.ts'
 import { kubeadmOnHosts } from './hosts.ts'
@@ -22,9 +22,10 @@ export async function releaseCluster(operation: Operation, name: string): Promis
       exitCode: 2,
     })
   }
-  await withStoreLock(operation, name, async () => {
+  await withOperationLock(operation, name, async (lock) => {
     // The operation that had the lock may have added hosts.
     await removeAgents(operation, (await readDeclared(store, name)).declaration.cluster)
+    await refuseLostLock(lock, name)
     await deleteRecords(store, name, [keys.clusterSpec(name)])
   })
 }
