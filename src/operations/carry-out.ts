@@ -13,13 +13,12 @@ export type Act = (step: PlanStep, progress: Progress) => Promise<void>
 /** Carries out steps one after the other, except those marked `beside`. Stops between steps when asked to. */
 export async function carryOutSteps(
   operation: Operation,
-  cluster: string,
   steps: readonly PlanStep[],
   act: Act,
   around: Around,
 ): Promise<void> {
   for (const batch of batches(steps)) {
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation)
     await around.before?.(batch)
     const results = await Promise.allSettled(
       batch.map((step) =>

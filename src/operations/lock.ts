@@ -95,7 +95,7 @@ async function waitForLock(
       holder = describeHolder(outcome.heldBy)
       if (isFirst)
         operation.report({ type: 'note', message: `Waiting for another operation on ${cluster}: ${holder}` })
-      throwIfStopped(operation, cluster)
+      throwIfStopped(operation)
       await onPoll?.()
       return undefined
     },

@@ -85,11 +85,8 @@ export async function clusterOf(operation: Operation, declared: Declared): Promi
 }
 
 /** Stops between two steps if the user asked for it. */
-export function throwIfStopped(operation: Operation, cluster: string): void {
-  if (!operation.stop.aborted) return
-  throw interrupted(
-    `Run the same command again to continue, or delete the cluster with \`holdfast delete cluster ${cluster} --yes\`.`,
-  )
+export function throwIfStopped(operation: Operation): void {
+  if (operation.stop.aborted) throw interrupted('Run the same command again to continue.')
 }
 
 /** Where to find logs if something does not start. */

@@ -2,6 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { HoldfastError, InvalidInputError } from '../../src/base/errors.ts'
+import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { deleteCluster } from '../../src/operations/cluster/delete.ts'
 import { replaceDeclared } from '../../src/operations/cluster/replace.ts'
@@ -262,6 +263,17 @@ describe('an up that fails', () => {
 
     expect(error).toMatchObject({ code: 'machine-not-started', message: 'it said no', exitCode: 3 })
     expect(error.remedy).toMatch(/^Everything was kept\. Logs: /)
+  })
+
+  test('by an interruption offers to delete the cluster, which an update never does', async () => {
+    setup.cloud.before = () => setup.stop.abort()
+
+    const stopped = await bringUp()
+    const updated = await applyCluster(setup.operation, 'try').catch((error) => error)
+
+    expect(stopped).toMatchObject({ code: 'interrupted', exitCode: 130 })
+    expect(stopped.remedy).toMatch(/^Run the same command again to continue\. .*delete cluster try --yes/)
+    expect(updated).toMatchObject({ code: 'interrupted', remedy: 'Run the same command again to continue.' })
   })
 
   test('unexpectedly says so too', async () => {

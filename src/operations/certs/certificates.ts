@@ -44,7 +44,7 @@ export const renewCertificates = (operation: Operation, name: string): Promise<v
     refuseLegacyAgents(masters, 'renew certificates on request')
     const controlPlane = await cluster.controlPlane()
     for (const master of masters) {
-      throwIfStopped(operation, cluster.name)
+      throwIfStopped(operation)
       const title = `Certificates of ${master.id}`
       await asStep(operation.report, master.id, title, (progress) =>
         controlPlane.renewCertificates(master, progress),

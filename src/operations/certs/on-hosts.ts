@@ -125,7 +125,7 @@ function scopeOf(
     nodes,
     async onEach(title, action) {
       for (const node of nodes) {
-        throwIfStopped(operation, cluster.name)
+        throwIfStopped(operation)
         await refuseLostLock(lock, cluster.name)
         const step = `${title} ${node.name}`
         await asStep(operation.report, step, step, (own) => action({ ...context, progress: own }, node))

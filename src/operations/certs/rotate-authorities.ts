@@ -144,7 +144,7 @@ async function carryOut(operation: Operation, cluster: Cluster, stage: RotationS
     action: (machine: Machine, progress: Progress) => Promise<void>,
   ): Promise<void> => {
     for (const machine of machines) {
-      throwIfStopped(operation, cluster.name)
+      throwIfStopped(operation)
       await asStep(report, `${title} ${machine.id}`, `${title} ${machine.id}`, (progress) =>
         action(machine, progress),
       )

@@ -93,7 +93,7 @@ async function useKeys(operation: Operation, cluster: Cluster, record: SecretsKe
   const digest = sha256Of(text)
   const { cloud, masters } = await clusterMachines(cluster)
   for (const master of masters) {
-    throwIfStopped(operation, cluster.name)
+    throwIfStopped(operation)
     await asStep(operation.report, master.id, `Keys of ${master.id}`, async (progress) => {
       const missing = async () =>
         (await observeKeys(cloud, master)).digest === digest ? undefined : `${file} is not written yet`

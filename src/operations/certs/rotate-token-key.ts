@@ -39,7 +39,7 @@ export async function rotateTokenKey(operation: Operation, name: string): Promis
   const { store, report } = operation
   const pki = () => ensureClusterPki(store, name)
   const rotated = await withLockedCluster(operation, name, async (cluster, lock) => {
-    if (hasKeysOnHosts(cluster)) return rotateOnHosts(operation, cluster, lock, onHosts(operation, name))
+    if (hasKeysOnHosts(cluster)) return rotateOnHosts(operation, cluster, lock, onHosts(operation))
     const { cloud, masters } = await clusterMachines(cluster)
     await Promise.all(masters.map((master) => meetAgent(cloud, master, 'token-keys')))
     const advance = async (): Promise<void> => {
@@ -70,7 +70,7 @@ export async function rotateTokenKey(operation: Operation, name: string): Promis
   await backUpAfter(operation, rotated, 'The newest backup still has the old key')
 }
 
-const onHosts = (operation: Operation, name: string): RotationOnHosts => ({
+const onHosts = (operation: Operation): RotationOnHosts => ({
   keys: 'service-account-key',
   titles,
   async renew({ context, files, onEach }) {
@@ -78,7 +78,7 @@ const onHosts = (operation: Operation, name: string): RotationOnHosts => ({
     await replaceOldTokens(await context.api(), { serviceAccount })
     await onEach('Kubelet of', (own, node) => restartKubelet(own, connected(own, node)))
     await renewCniTokens(context)
-    await untilReread(operation, name, context.progress)
+    await untilReread(operation, context.progress)
   },
 })
 
@@ -94,7 +94,7 @@ async function useKeys(
   await store.put(keys.publicServiceAccount(cluster.name), publicPem)
   if (discoveryOf(cluster.declaration.cluster)) await cloud.publishKeys?.(cluster.name)
   for (const master of masters) {
-    throwIfStopped(operation, cluster.name)
+    throwIfStopped(operation)
     await asStep(report, master.id, `Keys of ${master.id}`, async (progress) => {
       const observe = () => runTask(cloud, master, 'token-keys')
       const missing = async () =>
@@ -109,17 +109,17 @@ async function useKeys(
 async function renewPodTokens(operation: Operation, cluster: Cluster, progress: Progress): Promise<void> {
   const { cloud, masters, workers } = await clusterMachines(cluster)
   for (const { id } of [...masters, ...workers]) {
-    throwIfStopped(operation, cluster.name)
+    throwIfStopped(operation)
     progress(`restarting the kubelet of ${id}`)
     await (await cloud.host(id)).run(['systemctl', 'try-restart', 'kubelet'])
   }
-  await untilReread(operation, cluster.name, progress)
+  await untilReread(operation, progress)
 }
 
-async function untilReread(operation: Operation, cluster: string, progress: Progress): Promise<void> {
+async function untilReread(operation: Operation, progress: Progress): Promise<void> {
   progress(`waiting ${rereadSeconds} s for pods to read them`)
   for (let second = 0; second < rereadSeconds; second++) {
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation)
     await sleep(1_000)
   }
 }

@@ -66,7 +66,7 @@ export async function openCharts(
     try {
       await retry(once, { timeoutMs: attempts * apiWaitMs, everyMs: 2_000 }, isFinal)
     } catch (error) {
-      throwIfStopped(operation, cluster.name)
+      throwIfStopped(operation)
       if (!(error instanceof HelmError)) throw error
       const [verb] = step.action.split('-')
       throw new HoldfastError('chart-failed', `Helm could not ${verb} ${step.where}: ${error.message}`, {
@@ -79,7 +79,7 @@ export async function openCharts(
 /** It does not wait for nodes, which may need the chart. @throws HoldfastError `chart-failed` */
 async function untilApiAnswers(operation: Operation, cluster: Cluster, progress: Progress): Promise<void> {
   const obstacle = async (): Promise<string | undefined> => {
-    throwIfStopped(operation, cluster.name)
+    throwIfStopped(operation)
     // A new apiserver answers before it has made its namespaces.
     const ask = (api: KubeApi) => api.get('/api/v1/namespaces/kube-system')
     const reason = await withAdminApi(cluster, ask).then(() => undefined, messageOf)

@@ -67,7 +67,7 @@ export async function planCharts(
     { timeoutMs: answerTimeoutMs },
   ).catch((error: unknown) => {
     if (isTooNew(error)) throw error
-    throwIfStopped(operation, cluster.name)
+    throwIfStopped(operation)
     const unobserved = planReleases(wanted, undefined)
     const unknown = warning(
       'cluster.spec.charts',
@@ -96,7 +96,7 @@ async function findLosses(
       const context = await helmContext(operation, cluster, `helm-${randomUUID()}`)
       losses.push(...(await upgradeLosses(api, context, resolved)))
     } catch (error) {
-      throwIfStopped(operation, cluster.name)
+      throwIfStopped(operation)
       unchecked.push(
         warning(
           'cluster.spec.charts',

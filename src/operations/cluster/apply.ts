@@ -139,7 +139,7 @@ async function carryOut(
     }
     let begun = false
     let hasGrown = false
-    await carryOutSteps(operation, cluster.name, plan.steps, (step, progress) => actOn(at, step, progress), {
+    await carryOutSteps(operation, plan.steps, (step, progress) => actOn(at, step, progress), {
       journal,
       before: async (batch) => {
         await refuseLostLock(lock, cluster.name)

@@ -136,7 +136,7 @@ async function removeEverything(
   for (let round = 1; round <= rounds; round++) {
     const steps = await deletionSteps(cloud, cluster, await cloud.observe(cluster), options)
     if (steps.length === 0) return
-    await carryOutSteps(operation, cluster, steps, act, { before })
+    await carryOutSteps(operation, steps, act, { before })
   }
   const left = await deletionSteps(cloud, cluster, await cloud.observe(cluster), options)
   if (left.length === 0) return

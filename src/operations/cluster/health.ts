@@ -61,7 +61,7 @@ export const untilSpare = (
         context.nextRound()
         const [{ machines }, etcd] = await Promise.all([context.inventory(), observeEtcd(context)])
         const why = whyNeeded({ machines, etcd }, machine)
-        if (why !== undefined) throwIfStopped(operation, cluster.name)
+        if (why !== undefined) throwIfStopped(operation)
         return why
       },
       { timeoutMs, everyMs: pauseMs, progress },
@@ -132,7 +132,7 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
       (error: unknown) =>
         new Map(machines.map((id) => [id, { ...failure(messageOf(error)), hadPod: false }])),
     )
-    throwIfStopped(operation, cluster.name)
+    throwIfStopped(operation)
     const found: Obstacle[] = []
     for (const [id, { result, reason, hadPod }] of findings) {
       if (result !== 'failed') roll = { ...roll, proven: [...roll.proven, id] }
@@ -169,7 +169,7 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
           report: operation.report,
           mustPass: true,
           between: async () => {
-            throwIfStopped(operation, cluster.name)
+            throwIfStopped(operation)
             await refuseDeleted(operation.store, cluster.name)
           },
         })

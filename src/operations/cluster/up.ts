@@ -82,13 +82,15 @@ const withoutMetricsServer =
     return { ...declaration, cluster: { ...cluster, spec: { ...cluster.spec, addons } } }
   }
 
-/** Adds to an error what was kept and how to continue. Errors for bad input and interruptions already say that. */
+/** Adds to an error what was kept and how to continue. Errors for bad input already say that. */
 async function withWhatIsKept(operation: Operation, cluster: string, error: unknown): Promise<unknown> {
   const known = error instanceof HoldfastError ? error : undefined
   if (known?.code === 'cluster-deleted') return error
   // The cluster was declared a moment ago, so someone has deleted it.
   if (known?.code === 'cluster-not-found') return clusterDeleted(cluster)
-  if (known?.exitCode === 2 || known?.exitCode === 130) return error
+  if (known?.exitCode === 2) return error
+  if (known?.code === 'interrupted')
+    return (await isDeclared(operation, cluster)) ? withDeletion(known, cluster) : error
   const notReady = known?.code === 'checks-not-passed'
   const remedies = [
     known ? known.remedy : 'This is a bug in Holdfast. HOLDFAST_DEBUG=1 shows where it happened.',
@@ -105,9 +107,18 @@ async function withWhatIsKept(operation: Operation, cluster: string, error: unkn
   })
 }
 
+const isDeclared = ({ store }: Operation, cluster: string): Promise<boolean> =>
+  store.get(keys.clusterSpec(cluster)).then(Boolean, () => true)
+
+/** Someone who interrupts `up` may no longer want the cluster. */
+const withDeletion = ({ message, remedy, exitCode }: HoldfastError, cluster: string): HoldfastError =>
+  new HoldfastError('interrupted', message, {
+    remedy: `${remedy} To delete the cluster instead, run \`holdfast delete cluster ${cluster} --yes\`.`,
+    exitCode,
+  })
+
 async function keptText(operation: Operation, cluster: string): Promise<string> {
-  const isDeclared = await operation.store.get(keys.clusterSpec(cluster)).then(Boolean, () => true)
-  return isDeclared
+  return (await isDeclared(operation, cluster))
     ? `Everything was kept. ${logsHint(operation, cluster)} Run the same command again to continue, or \`holdfast delete cluster ${cluster} --yes\` to delete the cluster.`
     : 'Nothing is declared yet. Run the same command again to continue.'
 }

@@ -37,7 +37,7 @@ export async function validateCluster(
     report: operation.report,
     mustPass: options.mustPass ?? false,
     between: async () => {
-      throwIfStopped(operation, cluster.name)
+      throwIfStopped(operation)
       await refuseDeleted(operation.store, cluster.name)
     },
   }
@@ -55,7 +55,7 @@ export async function validateCluster(
   const checkOnce = async (): Promise<CheckResult[]> => {
     const found = await controlPlane.check({ ...scope, waiting: undefined, beside })
     // A trial that was cut short proves nothing.
-    if (options.trial) throwIfStopped(operation, cluster.name)
+    if (options.trial) throwIfStopped(operation)
     return found
   }
   /** Runs once, and shows a wait only if that is not enough. */

@@ -58,11 +58,11 @@ async function changeInTurn(
   action: ComponentAction,
   options: ChangeOptions,
 ): Promise<ChangedComponent[]> {
-  const { cluster, chosen } = targets
+  const { chosen } = targets
   const rounds = options.rolling ? chosen.map((machine) => [machine]) : [chosen]
   const changed: ChangedComponent[] = []
   for (const machines of rounds) {
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation)
     if (options.rolling && action === 'restart') await handOver(operation, targets, machines, options.names)
     const now = await changeRound(operation, targets, machines, action, options)
     changed.push(...now)

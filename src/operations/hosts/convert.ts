@@ -144,7 +144,7 @@ async function undoFirst(
     const declared = await readDeclared(operation.store, cluster)
     await writeDeclared(operation, declared, change(declared.declaration))
     const at = { operation, cluster: await openCluster(operation, cluster) }
-    await carryOutSteps(operation, cluster, shown.steps, (step) => actOn(at, step), {})
+    await carryOutSteps(operation, shown.steps, (step) => actOn(at, step), {})
     return shown
   })
   await validateCluster(operation, await openCluster(operation, cluster), {

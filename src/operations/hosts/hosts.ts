@@ -108,7 +108,7 @@ export async function removeHost(
   if (carryOut)
     await withLockedCluster(operation, cluster, async (opened) => {
       const at = { operation, cluster: opened, drain: { ...drain, stop: operation.stop } }
-      await carryOutSteps(operation, cluster, [step], (one) => actOn(at, one), {})
+      await carryOutSteps(operation, [step], (one) => actOn(at, one), {})
       const declared = await readDeclared(operation.store, cluster)
       await writeDeclared(operation, declared, withoutHost(declared.declaration, name))
     })

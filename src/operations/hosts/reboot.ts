@@ -159,7 +159,7 @@ async function carryOut(
   }
   await journalled(operation.store, cluster, 'update', async (journal) => {
     await journal.planned(steps)
-    await carryOutSteps(operation, cluster, steps, act, {
+    await carryOutSteps(operation, steps, act, {
       journal,
       async before(next) {
         await checkLock()

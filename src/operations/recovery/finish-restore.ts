@@ -48,7 +48,7 @@ export async function finishRestore(
   const waitMs = 2 * timeLimitMs(restored.sizeBytes)
   await validateCluster(operation, cluster, { waitMs, mustPass: true, asApplied: true })
   await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
-    await untilWebhooksRun(operation, cluster, api)
+    await untilWebhooksRun(operation, api)
     await endExemption(api)
   })
   const oldTokens = 'Secrets may have tokens of an old key. Remove `data.token` from them'
@@ -117,12 +117,12 @@ async function admitNewMachines(operation: Operation, cluster: Cluster, api: Kub
   operation.report({ type: 'note', message })
 }
 
-async function untilWebhooksRun(operation: Operation, cluster: Cluster, api: KubeApi): Promise<void> {
+async function untilWebhooksRun(operation: Operation, api: KubeApi): Promise<void> {
   if ((await unreadyWebhooks(api)).length === 0) return
   await asStep(operation.report, 'webhooks', 'Wait for the pods of webhooks', async (progress) => {
     const unready = await untilClear(
       async () => {
-        throwIfStopped(operation, cluster.name)
+        throwIfStopped(operation)
         return (await unreadyWebhooks(api)).join(', ') || undefined
       },
       { timeoutMs: webhooksWithinMs, everyMs: 1_000, progress },
@@ -145,7 +145,7 @@ async function onceItAnswers(
   const waitOptions = { timeoutMs: 2 * timeLimitMs(sizeBytes), everyMs: askEveryMs }
   const isFinal = (error: unknown): boolean => operation.stop.aborted || hasCode(error, 'cluster-incomplete')
   await retry(attempt, waitOptions, isFinal).catch((error: unknown) => {
-    throwIfStopped(operation, cluster.name)
+    throwIfStopped(operation)
     if (isFinal(error)) throw error
     throw new HoldfastError(
       'cluster-incomplete',

@@ -90,12 +90,12 @@ async function declare(operation: Operation, lost: LostCluster): Promise<void> {
 
 /** If the declared patch cannot be downloaded, the one that this release can build takes its place. */
 async function withAssets(operation: Operation, declaration: Declaration): Promise<Declaration> {
-  const { metadata, spec } = declaration.cluster
+  const { spec } = declaration.cluster
   try {
     await fetchAssets(operation, declaration.cluster)
     return declaration
   } catch (error) {
-    throwIfStopped(operation, metadata.name)
+    throwIfStopped(operation)
     const pinned = kubernetes.supportedVersions.find(
       (one) => minorOf(one) === minorOf(spec.kubernetesVersion),
     )

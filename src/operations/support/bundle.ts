@@ -79,7 +79,7 @@ export async function writeSupportBundle(
   )
   await asStep(operation.report, 'logs', `Collect the logs of ${machines.length} machines`, (progress) =>
     inBatches(machines, machinesAtOnce, async (machine) => {
-      throwIfStopped(operation, cluster.name)
+      throwIfStopped(operation)
       progress(machine.id)
       // A tar header has room for 100 bytes.
       const folder = `machines/${machine.id.slice(0, 60)}`

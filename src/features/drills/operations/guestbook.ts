@@ -59,7 +59,7 @@ export async function startGuestbook(operation: Operation, cluster: Cluster): Pr
     }
     return retry(start, { timeoutMs: startTimeoutMs, everyMs: pauseMs }, () => stop.aborted).catch(
       (error: unknown) => {
-        throwIfStopped(operation, cluster.name)
+        throwIfStopped(operation)
         throw notReady(cluster, error)
       },
     )

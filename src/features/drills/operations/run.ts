@@ -72,9 +72,7 @@ export async function runDrill(
     waitsForStrength: options.waitsForStrength,
   }
   const opened = await openDrillContext(operation, await openCluster(operation, cluster), request)
-  const consistency = options.isPlain
-    ? undefined
-    : await consistencyOf(given, cluster, opened.kubeconfig.proxy)
+  const consistency = options.isPlain ? undefined : await consistencyOf(given, opened.kubeconfig.proxy)
   const { application, probe, bounds = {}, force = false } = options
   const timing = { ...opened.timing, ...options.timing }
   const context = { ...opened, timing, application, probe, bounds, force, consistency, watch: view.watch }
@@ -91,11 +89,7 @@ export async function runDrill(
 }
 
 /** Without porcupine, everything else is still checked. */
-async function consistencyOf(
-  operation: Operation,
-  cluster: string,
-  proxy: string | undefined,
-): Promise<ConsistencyOptions> {
+async function consistencyOf(operation: Operation, proxy: string | undefined): Promise<ConsistencyOptions> {
   const { home, report, stop } = operation
   const checker = await obtain(
     linearizableRecipe(),
@@ -103,7 +97,7 @@ async function consistencyOf(
   ).then(
     ({ dir }) => join(dir, 'linearizable'),
     (error: unknown) => {
-      throwIfStopped(operation, cluster)
+      throwIfStopped(operation)
       const why = messageOf(error).split('\n')[0]
       warn(report, `Linearizability is not checked, because Go could not build porcupine: ${why}`)
       return undefined
