@@ -46,6 +46,7 @@ const machinesSchema = z.array(z.looseObject({ id: z.string(), role: z.string(),
 export const agent: Measurement = {
   name: 'agent',
   title: 'The agent of an idle cluster, its whole control group',
+  runsOnce: true,
   async run(bench) {
     await bench.ensureCluster()
     const listed = await bench.holdfast(['get', 'machines', bench.cluster, '--output', 'json'])

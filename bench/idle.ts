@@ -21,6 +21,7 @@ async function idleShare({ idleSeconds, say }: Bench, name: string): Promise<num
 export const idle: Measurement = {
   name: 'idle',
   title: 'An idle cluster of three masters and a worker, beside kubeadm',
+  runsOnce: true,
   async run(bench) {
     await bench.deleteCluster()
     const theirs = await withKubeadmCluster(bench, () => idleShare(bench, 'kubeadm'))

@@ -32,6 +32,7 @@ interface Sample {
 export const largeBackups: Measurement = {
   name: 'large-backups',
   title: 'Backups from 100 MB to 1 GB',
+  runsOnce: true,
   async run(bench) {
     await bench.deleteCluster()
     const began = performance.now()

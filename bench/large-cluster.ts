@@ -22,6 +22,7 @@ interface Peaks {
 export const largeCluster: Measurement = {
   name: 'large-cluster',
   title: 'Memory with 500 Node objects and 20,000 pods',
+  runsOnce: true,
   async run(bench) {
     await bench.deleteCluster()
     const flags = `--masters 1 --workers 1 --zones a --egress none --pod-cidr ${podCidr} --wait 5m`

@@ -109,8 +109,8 @@ async function main(): Promise<number> {
   try {
     for (const measurement of measurements.filter(({ name }) => wanted.includes(name))) {
       bench.say(`== ${measurement.title}`)
-      const { name, title } = measurement
-      const about = { name, title, at: new Date().toISOString(), commit, rounds }
+      const { name, title, runsOnce } = measurement
+      const about = { name, title, at: new Date().toISOString(), commit, rounds: runsOnce ? 1 : rounds }
       const section = await measurement.run(bench).then(
         (figures): MeasuredSection => ({ ...about, figures }),
         (error: unknown): MeasuredSection => ({ ...about, figures: [], error: messageOf(error) }),

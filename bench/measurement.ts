@@ -15,6 +15,8 @@ export interface Figure {
 export interface Measurement {
   readonly name: string
   readonly title: string
+  /** It ignores `--rounds`. */
+  readonly runsOnce?: boolean
   run(bench: Bench): Promise<Figure[]>
 }
 

@@ -13,6 +13,7 @@ const samples = 12
 export const metrics: Measurement = {
   name: 'metrics',
   title: 'The agent while it is scraped',
+  runsOnce: true,
   async run(bench) {
     await bench.ensureCluster()
     const masters = await mastersOf(bench)
