@@ -19,6 +19,7 @@ const configMaps = '/api/v1/namespaces/default/configmaps'
 let client: Target
 let masters: TestHost[]
 let spare: TestHost
+let newest: TestHost
 let writer: Awaited<ReturnType<typeof startWriter>> | undefined
 
 const update = ['update', 'cluster', 'farm']
@@ -146,12 +147,15 @@ test('a learner that stalls and dies is removed, and the former master takes the
   await restartHost(bed.home, dead)
 
   await untilMasters(client, masters)
+  newest = dead
   await restartHost(bed.home, spare)
   await untilSpare()
 })
 
 test('a member whose database is damaged joins again', async () => {
-  const [leader, damaged] = await leaderFirst(masters)
+  const [leader, ...followers] = await leaderFirst(masters)
+  // The spare would get the place of the one that has just joined.
+  const [damaged] = followers.filter((one) => one !== newest)
   const before = await votersOf(leader)
 
   await sh(
@@ -204,9 +208,11 @@ test('two masters that a recovery left out return with a quorum of their own, an
 
   await Promise.all(gone.map((one) => restartHost(bed.home, one)))
 
+  // The agent's event is no sign, because it is left out if the host had the same one minutes ago.
+  const remains = 'ls /etc/kubernetes/manifests /var/lib/etcd; ps -e -o comm'
   for (const one of gone)
     await eventually(`${one.name} has ended its control plane`, 180_000, async () =>
-      expect(await sh(one, 'journalctl --boot --unit=holdfast-agent')).toContain('is a spare now'),
+      expect(await sh(one, remains)).not.toMatch(/^(etcd|kube-apiserver|member$)/m),
     )
   await run([...update, '--yes'])
   const voters = await votersOf(kept)
