@@ -2,6 +2,12 @@ import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { architecture } from '../../../src/assets/architecture.ts'
+import { engineRecipe, nodeImageRecipe } from '../../../src/assets/fleet.ts'
+import { obtain } from '../../../src/assets/recipe.ts'
+import { assetContext } from '../../../src/assets/resolve.ts'
+import { silent } from '../../../src/base/events.ts'
+import { resolveHome } from '../../../src/base/system/home.ts'
 import { type Bed, operatorRange, startBed, storePlace } from '../../aws-emulator/bed.ts'
 import { type AwsCluster, clusterOn } from '../../e2e/support/aws-cluster.ts'
 import { targetOf } from '../../e2e/support/client.ts'
@@ -16,7 +22,15 @@ let bed: Bed
 let hub: AwsCluster
 const timeout = 15 * 60_000
 
+/** The operator's computer on the bed reaches only the emulator, and `assets fetch` leaves these images out. */
+async function cacheHubImages() {
+  const context = await assetContext({ cache: resolveHome().cache, report: silent })
+  await obtain(engineRecipe(architecture()), context)
+  await obtain(nodeImageRecipe(architecture(), context), context)
+}
+
 beforeAll(async () => {
+  await cacheHubImages()
   bed = await startBed()
   hub = clusterOn(bed, 'hub', `s3://${storePlace.bucket}/${storePlace.prefix}`)
   await mustRun(['up', east, ...oneMachine])
