@@ -140,7 +140,7 @@ function errorOf({ code, message, remedy, problems }: ReportedError, exitCode: n
 
 const interrupted = ({ reason }: AbortSignal): HoldfastError =>
   new HoldfastError('interrupted', 'Stopped. Everything created so far is kept.', {
-    remedy: 'Call it again to continue, or delete the cluster.',
+    remedy: 'Call it again to continue.',
     exitCode: 130,
     cause: reason,
   })
