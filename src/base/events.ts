@@ -51,3 +51,23 @@ export async function asStep<T>(
     throw error
   }
 }
+
+/** A step that returns its last observation. It is reported as failed if that does not pass: the time ran out. */
+export function asWait<T>(
+  report: Report,
+  id: string,
+  title: string,
+  wait: (progress: Progress) => Promise<T>,
+  passes: (result: T) => boolean,
+): Promise<T> {
+  let hasPassed = false
+  const judged: Report = (event) =>
+    report(
+      event.type === 'step-finished' && !hasPassed ? { type: 'step-failed', id, error: 'timed out' } : event,
+    )
+  return asStep(judged, id, title, async (progress) => {
+    const result = await wait(progress)
+    hasPassed = passes(result)
+    return result
+  })
+}

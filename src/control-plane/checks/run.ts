@@ -1,5 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { asStep, type Progress, type Report } from '../../base/events.ts'
+import { asWait, type Progress, type Report } from '../../base/events.ts'
 import { until, untilClear } from '../../base/until.ts'
 import type { Check, CheckResult, Waiting } from './check.ts'
 import type { CheckContext } from './context.ts'
@@ -35,7 +35,7 @@ export async function waitForChecks(
   options: Waiting,
 ): Promise<CheckResult[]> {
   const { timeoutMs, pauseMs = pollMs, report, mustPass, between } = options
-  return asWait(report, async (progress) => {
+  return asClusterWait(report, async (progress) => {
     let from = 0
     let results: CheckResult[] = []
     const passes = async (isLast: boolean): Promise<boolean> => {
@@ -62,7 +62,7 @@ export async function waitForResults(
   check: () => Promise<CheckResult[]>,
   { timeoutMs, pauseMs = pollMs, report, mustPass, between }: Waiting,
 ): Promise<CheckResult[]> {
-  return asWait(report, async (progress) => {
+  return asClusterWait(report, async (progress) => {
     let results: CheckResult[] = []
     const obstacle = async (): Promise<string | undefined> => {
       results = await check()
@@ -76,21 +76,11 @@ export async function waitForResults(
   })
 }
 
-/** The step fails if the time ran out, also for a caller that gets the results instead of an error. */
-function asWait(
+const asClusterWait = (
   report: Report,
   wait: (progress: Progress) => Promise<CheckResult[]>,
-): Promise<CheckResult[]> {
-  let results: CheckResult[] = []
-  const judged: Report = (event) =>
-    event.type === 'step-finished' && results.some(({ ok }) => !ok)
-      ? report({ type: 'step-failed', id: event.id, error: 'timed out' })
-      : report(event)
-  return asStep(judged, 'checks', 'Wait for the cluster', async (progress) => {
-    results = await wait(progress)
-    return results
-  })
-}
+): Promise<CheckResult[]> =>
+  asWait(report, 'checks', 'Wait for the cluster', wait, (results) => results.every(({ ok }) => ok))
 
 export const isMissing = ({ ok, note }: CheckResult): boolean => !ok || note === 'soon'
 

@@ -1,4 +1,4 @@
-import { asStep } from '../../../base/events.ts'
+import { asWait, type Progress } from '../../../base/events.ts'
 import { until } from '../../../base/until.ts'
 import type { CheckResult } from '../../../control-plane/checks/check.ts'
 import { KubeApiError } from '../../../kube/api/api.ts'
@@ -92,17 +92,26 @@ export async function waitForFleet(
   matters: (check: CheckResult) => boolean = () => true,
 ): Promise<FleetHealth> {
   if (timeoutMs === 0) return observeHealth(operation, name)
-  return asStep(operation.report, 'wait', `Wait for the fleet ${name}`, async (progress) => {
+  const firstFailing = (health?: FleetHealth): CheckResult | undefined =>
+    health?.checks.find((check) => matters(check) && !check.ok)
+  const wait = async (progress: Progress): Promise<FleetHealth> => {
     const poll = async (isLast: boolean): Promise<FleetHealth | undefined> => {
       throwIfInterrupted(operation)
       // A cluster may go down during an observation.
       const health = await observeHealth(operation, name).catch((error: unknown) =>
         error instanceof KubeApiError && !isLast ? undefined : Promise.reject(error),
       )
-      const failing = health?.checks.find((check) => matters(check) && !check.ok)
+      const failing = firstFailing(health)
       if (failing) progress(`${failing.title}: ${failing.reason}`)
       return failing && !isLast ? undefined : health
     }
     return (await until(poll, { timeoutMs, everyMs: 1_000, wakeOn: operation.stop })) as FleetHealth
-  })
+  }
+  return asWait(
+    operation.report,
+    'wait',
+    `Wait for the fleet ${name}`,
+    wait,
+    (health) => !firstFailing(health),
+  )
 }
