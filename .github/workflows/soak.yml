@@ -41,6 +41,11 @@ jobs:
         with:
           go-version: "1.26"
           cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      # The area `computers` runs the checkout as another user.
+      - run: chmod o+x "$HOME"
       - name: Install what the tests need
         run: sudo apt-get update && sudo apt-get install --yes python3-venv && ./holdfast --install-only
       - name: Run the area as root

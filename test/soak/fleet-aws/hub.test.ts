@@ -22,15 +22,14 @@ let bed: Bed
 let hub: AwsCluster
 const timeout = 15 * 60_000
 
-/** The operator's computer on the bed reaches only the emulator, and `assets fetch` leaves these images out. */
-async function cacheHubImages() {
+/** The operator's computer on the bed has no DNS, and `assets fetch` leaves a hub's images out. */
+beforeAll(async () => {
   const context = await assetContext({ cache: resolveHome().cache, report: silent })
   await obtain(engineRecipe(architecture()), context)
   await obtain(nodeImageRecipe(architecture(), context), context)
-}
+}, 2 * timeout)
 
 beforeAll(async () => {
-  await cacheHubImages()
   bed = await startBed()
   hub = clusterOn(bed, 'hub', `s3://${storePlace.bucket}/${storePlace.prefix}`)
   await mustRun(['up', east, ...oneMachine])

@@ -116,7 +116,8 @@ SUSHY_EMULATOR_FAKE_SYSTEMS = [
 /** Installing the packages would load kernel modules on this host. */
 const openIpmi = (): string =>
   installed('openipmi', (folder) => {
-    execFileSync('apt-get', ['download', 'openipmi', 'libopenipmi0', 'libpopt0'], {
+    // On Ubuntu 24.04 and Debian 13, the library's name ends in t64.
+    execFileSync('apt-get', ['download', 'openipmi', '?name(^libopenipmi0)!?virtual', 'libpopt0'], {
       cwd: folder,
       stdio: 'pipe',
     })
