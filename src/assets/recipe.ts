@@ -128,6 +128,14 @@ export async function obtain(recipe: Recipe, context: AssetContext): Promise<Ass
   )
 }
 
+/** For an asset that bundles leave out. Its errors do not advise using one. */
+export const obtainUnbundled = (recipe: Recipe, context: AssetContext): Promise<Asset> =>
+  obtain(recipe, context).catch((error: unknown) => {
+    if (error instanceof HoldfastError)
+      Object.assign(error, { remedy: error.remedy?.replace(takeBundle, 'Bundles do not contain it.') })
+    throw error
+  })
+
 const madeAgain = ({ title }: Recipe, damage: string): string =>
   `${title} in the cache is damaged and is not used: ${damage} It will be built or downloaded again.`
 

@@ -1,10 +1,11 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Architecture } from '../assets/architecture.ts'
+import type { Asset } from '../assets/cache.ts'
 import { haproxyRecipe } from '../assets/debian/catalog.ts'
 import { programRoot, programsRecipe } from '../assets/debian/programs.ts'
 import { listTree } from '../assets/manifest.ts'
-import { type AssetContext, obtain, type Recipe } from '../assets/recipe.ts'
+import { type AssetContext, obtain, obtainUnbundled, type Recipe } from '../assets/recipe.ts'
 import { fileEntry, type TarEntry, textEntry, withFolders, writeTarball } from '../assets/tar.ts'
 import { nginxStream } from '../kube/balancer/nginx.ts'
 
@@ -27,20 +28,19 @@ const users = [
 ]
 
 /** A tar with keepalived, nginx and their libraries. Only clusters that use them need it. */
-export const gatewayArchive = (arch: Architecture, context: AssetContext): Promise<string> =>
-  rootArchive(gatewayRecipe(arch), users, context)
+export const gatewayArchive = async (arch: Architecture, context: AssetContext): Promise<string> =>
+  rootArchive(await obtainUnbundled(gatewayRecipe(arch), context), users, context)
 
 /** A tar with HAProxy and its libraries, because hosts may have none. */
-export const haproxyArchive = (arch: Architecture, context: AssetContext): Promise<string> =>
-  rootArchive(haproxyRecipe(arch), [], context)
+export const haproxyArchive = async (arch: Architecture, context: AssetContext): Promise<string> =>
+  rootArchive(await obtain(haproxyRecipe(arch), context), [], context)
 
 /** The root folder that a service runs in. */
 async function rootArchive(
-  recipe: Recipe,
+  { dir, name, sha256 }: Asset,
   more: readonly TarEntry[],
   context: AssetContext,
 ): Promise<string> {
-  const { dir, name, sha256 } = await obtain(recipe, context)
   const archive = join(context.cache, 'machines', `${name}-${sha256.slice(0, 12)}.tar.gz`)
   if (existsSync(archive)) return archive
   const root = programRoot(dir)

@@ -2,7 +2,9 @@ import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { writeBundle } from '../../src/assets/bundle-file.ts'
-import { type AssetContext, obtain, type Recipe } from '../../src/assets/recipe.ts'
+import { type AssetContext, obtain, obtainUnbundled, type Recipe } from '../../src/assets/recipe.ts'
+import { takeBundle } from '../../src/assets/remedies.ts'
+import { HoldfastError } from '../../src/base/errors.ts'
 import type { ProgressEvent } from '../../src/base/events.ts'
 import { changeByte, scratch } from './scratch.ts'
 
@@ -78,6 +80,17 @@ test('a build that failed is tried again by the next command', async () => {
 
   expect(events.at(-1)).toMatchObject({ type: 'step-failed', error: 'the compiler said no' })
   expect(await obtain(recipe, context)).toMatchObject({ source: 'built' })
+})
+
+test('an error does not advise a bundle for what bundles leave out', async () => {
+  const { context } = await contextOf()
+  const offline = new HoldfastError('download-failed', 'no route', { remedy: `Set a mirror. ${takeBundle}` })
+  const { recipe } = recipeOf('a', { build: () => Promise.reject(offline) })
+
+  await expect(obtainUnbundled(recipe, context)).rejects.toMatchObject({
+    code: 'download-failed',
+    remedy: 'Set a mirror. Bundles do not contain it.',
+  })
 })
 
 test('a damaged asset is never used: it is made again, and a warning says so', async () => {
