@@ -29,12 +29,16 @@ const nodeOf = (number: number): [string, Node] => [
   },
 ]
 
+/** A clock that all processes share. */
+const now = () => Number(process.hrtime.bigint())
+
 function runAgent(): void {
   let nodes = new Map<string, Node>()
   const context = {
     identity: { machineId: 'node-1', address: '10.9.0.1' },
     cluster: { spec: { networking: { kind, podCidr: '10.244.0.0/16' } } },
-    reportWaiting: (_: string, reason: string | undefined) => process.send?.(reason ?? 'done'),
+    reportWaiting: (_: string, reason: string | undefined) =>
+      process.send?.({ word: reason ?? 'done', at: now() }),
   } as unknown as AgentContext
   const { nudge } = keepPodNetwork(context, () => nodes, 200)
   process.on('message', (numbers: number[]) => {
@@ -62,9 +66,14 @@ const look = () => ({
 
 let agent: ChildProcess | undefined
 let said: string[] = []
-/** The first word may be of a look that began before the change; the second one is not. */
+let changedAt = 0
+/**
+ * Words queue up while `run` blocks this process, so only those sent after the change count. The first of them may be
+ * of a look that began before it; the second one is not.
+ */
 async function settle(): Promise<void> {
   said = []
+  changedAt = now()
   while (said.length < 2) await sleep(10)
 }
 
@@ -74,7 +83,7 @@ async function startAgent(nodes: number[]): Promise<void> {
     await once(agent, 'exit')
   }
   agent = fork(import.meta.filename, [kind, 'agent'], { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
-  agent.on('message', (word) => said.push(String(word)))
+  agent.on('message', ({ word, at }) => at > changedAt && said.push(word))
   agent.send(nodes)
   await settle()
 }
