@@ -101,8 +101,9 @@ export const messageOf = (error: unknown): string => (error instanceof Error ? e
 /** Programs usually end their output with the reason why they failed. */
 export const lastLine = (output: string): string => output.trim().split('\n').at(-1) ?? ''
 
-export const interrupted = (remedy: string): HoldfastError =>
-  new HoldfastError('interrupted', 'Stopped. Everything created so far is kept.', {
+export const interrupted = (remedy: string, cause?: unknown): HoldfastError =>
+  new HoldfastError('interrupted', 'Stopped. Finished steps are not undone.', {
     remedy,
     exitCode: 130,
+    cause,
   })

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { HoldfastError, InvalidInputError, type Problem } from '../base/errors.ts'
+import { HoldfastError, InvalidInputError, interrupted, type Problem } from '../base/errors.ts'
 import type { ProgressEvent } from '../base/events.ts'
 
 export interface CallOptions {
@@ -53,7 +53,7 @@ export async function runCommand(
 ): Promise<string> {
   const scratch = await mkdtemp(join(tmpdir(), 'holdfast-'))
   try {
-    if (signal?.aborted) throw interrupted(signal)
+    throwIfStopped(signal)
     const env = {
       ...process.env,
       // The loaders and inspectors of a test runner are not meant for Holdfast.
@@ -67,7 +67,7 @@ export async function runCommand(
     }
     const { exitCode, out, error, rest } = await runProcess(words, env, { signal, onEvent })
     if (!error && (exitCode === 0 || (resultCodes.includes(exitCode ?? 0) && out !== ''))) return out
-    if (signal?.aborted) throw interrupted(signal)
+    throwIfStopped(signal)
     const ending = exitCode === null ? 'was killed' : `ended with exit code ${exitCode}`
     throw errorOf(error ?? { message: `holdfast ${words[0]} ${ending}\n${rest}`.trim() }, exitCode ?? 1)
   } finally {
@@ -138,9 +138,6 @@ function errorOf({ code, message, remedy, problems }: ReportedError, exitCode: n
   return new InvalidInputError([message, ...lines].join('\n'), problems, remedy)
 }
 
-const interrupted = ({ reason }: AbortSignal): HoldfastError =>
-  new HoldfastError('interrupted', 'Stopped. Everything created so far is kept.', {
-    remedy: 'Call it again to continue.',
-    exitCode: 130,
-    cause: reason,
-  })
+function throwIfStopped(signal: AbortSignal | undefined): void {
+  if (signal?.aborted) throw interrupted('Call it again to continue.', signal.reason)
+}
