@@ -47,6 +47,7 @@ export function engineRecipe(architecture: Architecture): Recipe {
     version,
     title: `Sveltos ${version}, the engine of fleets`,
     architecture,
+    unbundled: true,
     ingredients: [...goIngredients(engineBuild), JSON.stringify(crds)],
     async build(dir, context) {
       await goBuild({ ...engineBuild, target: { os: 'linux', arch: architecture } }, dir, context)
@@ -84,7 +85,7 @@ const nodeLibraries = ['libstdc++.so.6', 'libdl.so.2', 'libpthread.so.0', 'libat
 /** Node alone. The loop's code comes from a ConfigMap, so a new release needs no new image. */
 export function nodeImageRecipe(architecture: Architecture, context: AssetContext): Recipe {
   const node = nodeRecipe(architecture)
-  const libraries = programsRecipe(
+  const packages = programsRecipe(
     {
       name: 'node-libraries',
       title: 'Libraries of Node.js',
@@ -94,6 +95,7 @@ export function nodeImageRecipe(architecture: Architecture, context: AssetContex
     },
     architecture,
   )
+  const libraries = { ...packages, unbundled: true }
   const recipe: Recipe = {
     name: 'fleet-node',
     version: node.version,

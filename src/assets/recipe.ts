@@ -30,6 +30,8 @@ export interface Recipe {
   readonly ingredients: readonly string[]
   /** Made only from other assets, so bundles leave it out. */
   readonly derived?: boolean
+  /** Only some clusters need it, so bundles leave it out. */
+  readonly unbundled?: boolean
   /** Machines share its files through hard links. */
   readonly linked?: boolean
   /** The official release, if there is one with a published checksum. */
@@ -115,7 +117,8 @@ export async function obtain(recipe: Recipe, context: AssetContext): Promise<Ass
           const fill = (dir: string) => make(recipe, id, dir, context, progress)
           const made = await publishAsset(context.cache, id, fill, outdated && 'outdated').catch(
             (error: unknown) => {
-              if (!outdated || context.stop?.aborted) throw error
+              if (!outdated || context.stop?.aborted)
+                throw recipe.unbundled ? withoutBundleAdvice(error) : error
               warn(context.report, notRenewed(recipe, error))
               return outdated
             },
@@ -128,13 +131,11 @@ export async function obtain(recipe: Recipe, context: AssetContext): Promise<Ass
   )
 }
 
-/** For an asset that bundles leave out. Its errors do not advise using one. */
-export const obtainUnbundled = (recipe: Recipe, context: AssetContext): Promise<Asset> =>
-  obtain(recipe, context).catch((error: unknown) => {
-    if (error instanceof HoldfastError)
-      Object.assign(error, { remedy: error.remedy?.replace(takeBundle, 'Bundles do not contain it.') })
-    throw error
-  })
+/** Downloads and builds advise a bundle when they fail, because they do not know their asset. */
+function withoutBundleAdvice(error: unknown): unknown {
+  if (!(error instanceof HoldfastError)) return error
+  return Object.assign(error, { remedy: error.remedy?.replace(takeBundle, 'Bundles do not contain it.') })
+}
 
 const madeAgain = ({ title }: Recipe, damage: string): string =>
   `${title} in the cache is damaged and is not used: ${damage} It will be built or downloaded again.`
@@ -175,7 +176,7 @@ async function make(
   context: AssetContext,
   progress: Progress,
 ): Promise<AssetSource> {
-  if (context.bundle && !recipe.derived) {
+  if (context.bundle && !recipe.derived && !recipe.unbundled) {
     progress('reading the bundle')
     if (await context.bundle.extract(id, dir)) return 'bundle'
     const message = `${context.bundle.file} does not have ${recipe.title} as this release needs it. Make bundles with the release and the Kubernetes version that will use them.`

@@ -5,12 +5,12 @@ import type { Asset } from '../assets/cache.ts'
 import { haproxyRecipe } from '../assets/debian/catalog.ts'
 import { programRoot, programsRecipe } from '../assets/debian/programs.ts'
 import { listTree } from '../assets/manifest.ts'
-import { type AssetContext, obtain, obtainUnbundled, type Recipe } from '../assets/recipe.ts'
+import { type AssetContext, obtain, type Recipe } from '../assets/recipe.ts'
 import { fileEntry, type TarEntry, textEntry, withFolders, writeTarball } from '../assets/tar.ts'
 import { nginxStream } from '../kube/balancer/nginx.ts'
 
-const gatewayRecipe = (arch: Architecture): Recipe =>
-  programsRecipe(
+const gatewayRecipe = (arch: Architecture): Recipe => ({
+  ...programsRecipe(
     {
       name: 'gateway',
       title: 'keepalived and nginx',
@@ -19,7 +19,9 @@ const gatewayRecipe = (arch: Architecture): Recipe =>
       programs: ['/usr/sbin/keepalived', '/usr/sbin/nginx', nginxStream, '/bin/bash'],
     },
     arch,
-  )
+  ),
+  unbundled: true,
+})
 
 /** Both programs look up the users that they run as. */
 const users = [
@@ -29,7 +31,7 @@ const users = [
 
 /** A tar with keepalived, nginx and their libraries. Only clusters that use them need it. */
 export const gatewayArchive = async (arch: Architecture, context: AssetContext): Promise<string> =>
-  rootArchive(await obtainUnbundled(gatewayRecipe(arch), context), users, context)
+  rootArchive(await obtain(gatewayRecipe(arch), context), users, context)
 
 /** A tar with HAProxy and its libraries, because hosts may have none. */
 export const haproxyArchive = async (arch: Architecture, context: AssetContext): Promise<string> =>

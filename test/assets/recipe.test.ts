@@ -2,7 +2,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { writeBundle } from '../../src/assets/bundle-file.ts'
-import { type AssetContext, obtain, obtainUnbundled, type Recipe } from '../../src/assets/recipe.ts'
+import { type AssetContext, obtain, type Recipe } from '../../src/assets/recipe.ts'
 import { takeBundle } from '../../src/assets/remedies.ts'
 import { HoldfastError } from '../../src/base/errors.ts'
 import type { ProgressEvent } from '../../src/base/events.ts'
@@ -87,7 +87,7 @@ test('an error does not advise a bundle for what bundles leave out', async () =>
   const offline = new HoldfastError('download-failed', 'no route', { remedy: `Set a mirror. ${takeBundle}` })
   const { recipe } = recipeOf('a', { build: () => Promise.reject(offline) })
 
-  await expect(obtainUnbundled(recipe, context)).rejects.toMatchObject({
+  await expect(obtain({ ...recipe, unbundled: true }, context)).rejects.toMatchObject({
     code: 'download-failed',
     remedy: 'Set a mirror. Bundles do not contain it.',
   })

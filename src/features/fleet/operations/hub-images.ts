@@ -3,7 +3,7 @@ import { extname, join } from 'node:path'
 import { cachedAgent } from '../../../assets/agent-cache.ts'
 import { architecture } from '../../../assets/architecture.ts'
 import { engineRecipe, imageOf, nodeImageRecipe } from '../../../assets/fleet.ts'
-import { obtainUnbundled } from '../../../assets/recipe.ts'
+import { obtain } from '../../../assets/recipe.ts'
 import { assetContext } from '../../../assets/resolve.ts'
 import { InvalidInputError } from '../../../base/errors.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
@@ -72,7 +72,7 @@ export async function programsOf(session: Session, fleet: Fleet): Promise<Progra
 export async function loadImages(session: Session, fleet: Fleet): Promise<Manifest[]> {
   const { context, engine, node, cluster, label } = await recipesOf(session, fleet)
   const { cloud } = cluster
-  const assets = [await obtainUnbundled(node, context), await obtainUnbundled(engine, context)] as const
+  const assets = [await obtain(node, context), await obtain(engine, context)] as const
   // The upload comes first, so that a master that starts meanwhile gets the images either at boot or from the import.
   if (cloud.upload) {
     const archives: string[] = []
