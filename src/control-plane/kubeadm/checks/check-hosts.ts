@@ -117,8 +117,8 @@ async function examine(
   })
   const connections = neededConnections(peers, apiPort, spec.networking.kind === 'vxlan')
   const installed = peers.filter(({ host, isNew }) => {
-    const { hasKubeadm, files = [] } = facts.get(host.name) ?? {}
-    return isNew && hasKubeadm && !files.includes('kubelet.conf') && !files.includes('holdfast-founding')
+    const own = facts.get(host.name)
+    return isNew && own?.hasKubeadm && !own.files.includes('kubelet.conf') && !isHalfFounded(own)
   })
   return [
     ...problems,
