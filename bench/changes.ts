@@ -70,9 +70,16 @@ async function whileWriting(bench: Bench, rounds: number, command: (round: numbe
     })
     const { seconds } = await bench.holdfast(command(round))
     const gap = load.snapshot().longestGapMs / 1000
-    runs.push({ seconds, gap, records: (await load.stop()).records })
+    const { records, startedMs } = await load.stop()
+    for (const record of records) if (!acknowledged(record)) bench.say(describeFailure(record, startedMs))
+    runs.push({ seconds, gap, records })
   }
   return runs
+}
+
+function describeFailure({ startedMs, endedMs, error }: WriteRecord, beganMs: number): string {
+  const sentAt = ((startedMs - beganMs) / 1000).toFixed(2)
+  return `the request at ${sentAt} s failed after ${Math.round(endedMs - startedMs)} ms: ${error}`
 }
 
 /** Failed requests whose successor failed too. */
