@@ -82,11 +82,12 @@ function describeFailure({ startedMs, endedMs, error }: WriteRecord, beganMs: nu
   return `the request at ${sentAt} s failed after ${Math.round(endedMs - startedMs)} ms: ${error}`
 }
 
-/** Failed requests whose successor failed too. */
-function failedTwice(records: readonly WriteRecord[]): number {
-  const inOrder = records.toSorted((one, other) => one.scheduledMs - other.scheduledMs)
-  return inOrder.filter((record, index) => {
-    const next = inOrder[index + 1]
-    return !acknowledged(record) && next !== undefined && !acknowledged(next)
+/** The first request that was sent after a failure ended stands for its retry. Without one, it counts as lost. */
+export function failedTwice(records: readonly WriteRecord[]): number {
+  const inOrder = records.toSorted((one, other) => one.startedMs - other.startedMs)
+  return records.filter((record) => {
+    if (acknowledged(record)) return false
+    const retry = inOrder.find((later) => later !== record && later.startedMs >= record.endedMs)
+    return retry === undefined || !acknowledged(retry)
   }).length
 }
