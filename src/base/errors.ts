@@ -102,7 +102,7 @@ export const messageOf = (error: unknown): string => (error instanceof Error ? e
 export const lastLine = (output: string): string => output.trim().split('\n').at(-1) ?? ''
 
 export const interrupted = (remedy: string, cause?: unknown): HoldfastError =>
-  new HoldfastError('interrupted', 'Stopped. Finished steps are not undone.', {
+  new HoldfastError('interrupted', 'Stopped.', {
     remedy,
     exitCode: 130,
     cause,

@@ -1,5 +1,5 @@
 import { NoAnswerError } from '../../base/aws/client.ts'
-import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, interrupted, messageOf } from '../../base/errors.ts'
 import { retry } from '../../base/until.ts'
 import { AwsRefusedError } from './api.ts'
 
@@ -30,7 +30,7 @@ export async function despiteOutage<T>(
   } catch (cause) {
     if (!isOutage(cause)) throw cause
     const remedy = 'AWS continues what it has begun. Run the same command again to wait for it.'
-    if (stop?.aborted) throw new HoldfastError('interrupted', 'Stopped.', { remedy, exitCode: 130, cause })
+    if (stop?.aborted) throw interrupted(remedy, cause)
     const message = `AWS was unavailable for ${longestOutageMs / 60_000} minutes: ${messageOf(cause)}`
     throw new HoldfastError('aws-refused', message, { remedy, cause })
   }
