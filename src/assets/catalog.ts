@@ -116,8 +116,8 @@ export function helmRecipe(): Recipe {
 }
 
 /** Checks a drill's history with porcupine, on the operator's own computer. */
-export const linearizableRecipe = (): Recipe =>
-  goRecipe(
+export const linearizableRecipe = (): Recipe => ({
+  ...goRecipe(
     { name: `linearizable-${process.platform}`, title: 'Porcupine', version: '1.3.1' },
     architecture(),
     {
@@ -126,7 +126,9 @@ export const linearizableRecipe = (): Recipe =>
       packages: ['.'],
       ownFiles: ['main.go'],
     },
-  )
+  ),
+  unbundled: true,
+})
 
 export const etcdBinaries = ['etcd', 'etcdctl', 'etcdutl'] as const
 

@@ -30,7 +30,7 @@ export interface Recipe {
   readonly ingredients: readonly string[]
   /** Made only from other assets, so bundles leave it out. */
   readonly derived?: boolean
-  /** Only some clusters need it, so bundles leave it out. */
+  /** It is not in bundles, so its errors do not advise one. */
   readonly unbundled?: boolean
   /** Machines share its files through hard links. */
   readonly linked?: boolean
@@ -176,7 +176,7 @@ async function make(
   context: AssetContext,
   progress: Progress,
 ): Promise<AssetSource> {
-  if (context.bundle && !recipe.derived && !recipe.unbundled) {
+  if (context.bundle && !recipe.derived) {
     progress('reading the bundle')
     if (await context.bundle.extract(id, dir)) return 'bundle'
     const message = `${context.bundle.file} does not have ${recipe.title} as this release needs it. Make bundles with the release and the Kubernetes version that will use them.`
