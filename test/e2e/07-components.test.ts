@@ -126,7 +126,7 @@ test('`start` starts all of it again, each after what it needs', async () => {
   await mustBeWell()
 })
 
-soak('a rolling restart of the apiservers fails no request', async () => {
+soak('a rolling restart of the apiservers loses no write and fails few requests', async () => {
   const before = await status('kube-apiserver')
   const writer = await startWriter(targetOf(clusterName))
   await mustRun(component('restart', 'kube-apiserver', '--rolling'))
