@@ -74,6 +74,16 @@ function oncePerHost<T>(make: (host: SshHost) => Promise<T>): (host: SshHost) =>
   }
 }
 
+/** Callers share an attempt that is under way. Its result is not remembered. */
+function sharedPerHost<T>(make: (host: SshHost) => Promise<T>): (host: SshHost) => Promise<T> {
+  const underWay = new Map<string, Promise<T>>()
+  return (host) => {
+    const attempt = underWay.get(host.name) ?? make(host).finally(() => underWay.delete(host.name))
+    underWay.set(host.name, attempt)
+    return attempt
+  }
+}
+
 export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Clients {
   /** Which master has which address of etcd. */
   const owners = new Map<string, SshHost>()
@@ -121,10 +131,11 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
     }
   }
 
-  async function onceReady(host: SshHost): Promise<SshHost> {
+  // Checks read many lists at once. With a probe for each, so many `ssh` would start that all probes could time out.
+  const onceReady = sharedPerHost(async (host) => {
     await (await apiOn(host)).rawGet(readinessPath, { timeoutMs })
     return host
-  }
+  })
   const readyHost = (): Promise<SshHost> => first(onceReady)
 
   let etcdProxy: Promise<string> | undefined

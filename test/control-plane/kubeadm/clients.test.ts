@@ -1,0 +1,67 @@
+import { once } from 'node:events'
+import { createServer } from 'node:https'
+import { connect } from 'node:net'
+import { expect, onTestFinished, test } from 'vitest'
+import { certificateName, openClients } from '../../../src/control-plane/kubeadm/connect/clients.ts'
+import { createAuthority, issueCertificate } from '../../../src/state/pki/certificates.ts'
+import { printed } from './printed.ts'
+
+const authority = await createAuthority('kubernetes')
+const serving = await issueCertificate(authority, {
+  commonName: 'api',
+  dnsNames: [certificateName],
+  usages: 'server',
+})
+const ca = Buffer.from(authority.certPem).toString('base64')
+const files = printed({
+  '/etc/kubernetes/admin.conf': JSON.stringify({
+    'current-context': 'admin',
+    contexts: [{ name: 'admin', context: { cluster: 'shop', user: 'admin' } }],
+    clusters: [{ name: 'shop', cluster: { server: 'https://shop', 'certificate-authority-data': ca } }],
+    users: [{ name: 'admin', user: {} }],
+  }),
+  '/etc/kubernetes/manifests/kube-apiserver.yaml': JSON.stringify({
+    spec: { containers: [{ name: 'kube-apiserver', command: ['kube-apiserver'] }] },
+  }),
+})
+
+/** A master whose apiserver counts how often it is asked whether it is ready. */
+async function master(name: string) {
+  const state = { probes: 0, isReady: true }
+  const server = createServer({ key: serving.keyPem, cert: serving.certPem }, (request, response) => {
+    if (request.url?.startsWith('/readyz')) state.probes += 1
+    response.writeHead(state.isReady ? 200 : 500).end(name)
+  }).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  onTestFinished(() => server.close().closeAllConnections())
+  const host = {
+    name,
+    run: async () => ({ stdout: files }),
+    relay: async () => connect(server.address().port, '127.0.0.1'),
+  }
+  return { host, state }
+}
+
+const clientsOf = (masters) =>
+  openClients({ cluster: 'shop', masters: masters.map(({ host }) => host), timeoutMs: 20_000 })
+
+test('callers that need the API at the same time share one probe of each master', async () => {
+  const masters = await Promise.all(['a', 'b', 'c'].map(master))
+  const clients = clientsOf(masters)
+
+  await Promise.all(Array.from({ length: 20 }, clients.api))
+
+  await expect.poll(() => masters.map(({ state }) => state.probes), { timeout: 20_000 }).toEqual([1, 1, 1])
+})
+
+test('a later caller gets a new probe, after a success and after a failure', async () => {
+  const only = await master('a')
+  const clients = clientsOf([only])
+  await clients.api()
+
+  only.state.isReady = false
+  await expect(clients.api()).rejects.toMatchObject({ code: 'no-master' })
+
+  only.state.isReady = true
+  expect(await clients.readApi((api) => api.rawGet('/version'))).toBe('a')
+})
