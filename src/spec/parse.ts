@@ -85,10 +85,11 @@ export function parseDocuments(sources: readonly Source[], options: ParseOptions
 
 /** `get clusters` prints a list of clusters with their groups, and kubectl prints a `List`. */
 function unwrapped(document: YamlDocument): YamlDocument[] {
-  const { value, locate } = document
+  const { value, locate, spellingOf } = document
   const part = (...prefix: Path): YamlDocument => ({
     value: valueAt(value, prefix),
     locate: (path, keyOf) => locate([...prefix, ...path], keyOf),
+    spellingOf: (path) => spellingOf?.([...prefix, ...path]),
   })
   if (isObject(value) && value.kind === 'List' && Array.isArray(value.items))
     return value.items.map((_, at) => part('items', at))
@@ -153,10 +154,11 @@ function parseOne(
     value.apiVersion = API_VERSION
   }
   const file = context.isTemporary ? '' : document.locate([]).file
-  normalizeSettings(value.spec, file)
+  normalizeSettings(value.spec, file, (path) => document.spellingOf?.(['spec', ...path]))
   if (kind === 'Cluster') {
     problems.push(...normalizeNetworking(value, problem))
     normalizeRoles(value)
+    keepPowerOptions(document)
     resolveFolders(value, file)
     return read(clusterSchema, (input) => clusterWithDefaults(input, context), document, problems)
   }
@@ -212,6 +214,20 @@ function normalizeRoles(value: unknown): void {
   for (const host of Array.isArray(hosts) ? hosts.filter(isObject) : [])
     if (typeof host.role === 'string' && Object.hasOwn(otherRoles, host.role))
       host.role = otherRoles[host.role]
+}
+
+/** A fence agent gets its options as they are written: the outlet 1.10 is not the outlet 1.1. */
+function keepPowerOptions({ value, spellingOf }: YamlDocument): void {
+  const hosts = valueAt(value, ['spec', 'hosts'])
+  for (const index of Array.isArray(hosts) ? hosts.keys() : []) {
+    const path = ['spec', 'hosts', index, 'power', 'options']
+    const options = valueAt(value, path)
+    if (!isObject(options)) continue
+    for (const [name, option] of Object.entries(options)) {
+      const written = typeof option === 'number' ? spellingOf?.([...path, name]) : undefined
+      if (written !== undefined && written !== String(option)) options[name] = written
+    }
+  }
 }
 
 /** The folders of charts are relative to the file, like references. */

@@ -48,7 +48,7 @@ export function schemaProblems(error: z.ZodError, schema: z.ZodType, document: Y
         ...document.locate([...path, key], 'key'),
       }))
     }
-    const { message, remedy } = describeIssue(issue, valueAt(document.value, path), path)
+    const { message, remedy } = describeIssue(issue, document, path)
     return [{ severity: 'error', path: pathText(path), message, remedy, ...document.locate(path) }]
   })
 }
@@ -90,21 +90,22 @@ const expectedWords: Record<string, string> = {
   record: 'a mapping of names to text',
 }
 
-/** Describes a value's type in words. */
-export function kindOf(value: unknown): string {
+/** Describes a value's type in words. @param written the spelling of a number or boolean */
+export function kindOf(value: unknown, written?: string): string {
   if (value === null) return 'nothing'
   if (Array.isArray(value)) return 'a list'
   if (typeof value === 'object') return 'a mapping of fields'
   if (typeof value === 'string') return `the text "${value.length > 40 ? `${value.slice(0, 40)}…` : value}"`
-  return typeof value === 'boolean' ? `the boolean ${value}` : `the number ${String(value)}`
+  return `the ${typeof value === 'boolean' ? 'boolean' : 'number'} ${written ?? String(value)}`
 }
 
 function describeIssue(
   issue: z.core.$ZodIssue,
-  value: unknown,
+  document: YamlDocument,
   path: Path,
 ): { message: string; remedy: string } {
   const name = lastName(path)
+  const [value, written] = [valueAt(document.value, path), document.spellingOf?.(path)]
   if (value === undefined) {
     const only =
       issue.code === 'invalid_value' && issue.values.length === 1 ? `: ${String(issue.values[0])}` : ''
@@ -115,7 +116,7 @@ function describeIssue(
     const values = issue.values.map(String)
     const meant = typeof value === 'string' ? nearest(value, values) : undefined
     return {
-      message: `${name} cannot be ${kindOf(value)}`,
+      message: `${name} cannot be ${kindOf(value, written)}`,
       remedy:
         meant && values.length > 1
           ? `Did you mean ${meant}? It can be ${orList(values)}.`
@@ -125,22 +126,22 @@ function describeIssue(
   if (issue.message === secretRemedy) return { message: `${name} must be a reference`, remedy: secretRemedy }
   // Such fields name what they accept.
   if (issue.code === 'invalid_union' || issue.code === 'invalid_format')
-    return { message: `${name} cannot be ${kindOf(value)}`, remedy: issue.message }
+    return { message: `${name} cannot be ${kindOf(value, written)}`, remedy: issue.message }
   if (issue.code === 'too_small') return { message: `${name} is empty`, remedy: 'Add at least one entry.' }
   if (issue.code === 'too_big') return { message: `${name} is too large`, remedy: 'Write a smaller number.' }
   if (issue.code === 'invalid_type') {
     const expected = expectedWords[issue.expected] ?? issue.expected
     return {
-      message: `${name} must be ${expected}, but is ${kindOf(value)}`,
-      remedy: typeRemedy(issue.expected, value),
+      message: `${name} must be ${expected}, but is ${kindOf(value, written)}`,
+      remedy: typeRemedy(issue.expected, value, written),
     }
   }
   return { message: `${name}: ${issue.message}`, remedy: 'Change it.' }
 }
 
-function typeRemedy(expected: string, value: unknown): string {
+function typeRemedy(expected: string, value: unknown, written: string | undefined): string {
   if (expected === 'string' && (typeof value === 'number' || typeof value === 'boolean'))
-    return `Put it in quotes: "${value}".`
+    return `Put it in quotes: "${written ?? value}".`
   if (expected === 'boolean' && typeof value === 'string' && /^(yes|on|no|off)$/i.test(value))
     return `Write ${/^(yes|on)$/i.test(value)}.`
   if (expected === 'array' && typeof value === 'string')

@@ -16,6 +16,7 @@ import {
 import { messageOf, type Problem } from '../base/errors.ts'
 import { isObject } from '../base/shape.ts'
 import type { Source } from './input.ts'
+import { valueAt } from './value-at.ts'
 import { aliasResolver, tokensOf } from './yaml-limits.ts'
 
 export interface Position {
@@ -36,7 +37,12 @@ export interface YamlDocument {
    * the key's. `keyOf` always returns the key's.
    */
   locate(path: Path, keyOf?: 'key'): Position
+  /** Missing if the document was not read from YAML. */
+  spellingOf?: SpellingOf | undefined
 }
+
+/** How the number or boolean at `path` is written. Its value does not tell: YAML reads 1.10 as 1.1, and 010 as 10. */
+export type SpellingOf = (path: Path) => string | undefined
 
 /** `spec.zones[0]`. Keys with a dot or a slash are quoted. */
 export const pathText = (path: Path): string =>
@@ -101,7 +107,11 @@ export function readYaml({ text, file, isStored }: Source): {
         break
       }
       const value: unknown = document.toJS({ maxAliasCount: -1 })
-      documents.push({ value, locate: (path, keyOf) => at(offsetOf(document, path, keyOf === 'key')) })
+      documents.push({
+        value,
+        locate: (path, keyOf) => at(offsetOf(document, path, keyOf === 'key')),
+        spellingOf: spellingsIn(document),
+      })
     } catch (error) {
       const message = `an alias cannot be resolved: ${messageOf(error)}`
       errors.push({ offset: brokenAlias(document), message, remedy: 'Write the value itself.' })
@@ -113,6 +123,24 @@ export function readYaml({ text, file, isStored }: Source): {
     ({ offset, path = '', ...rest }): Problem => ({ severity: 'error', path, ...rest, ...at(offset) }),
   )
   return { documents: pasted ? [] : documents, problems }
+}
+
+/** The first call changes the document's numbers and booleans to texts, and resolves aliases and merges once more. */
+function spellingsIn(document: Document.Parsed): SpellingOf {
+  let written: unknown
+  return (path) => {
+    if (written === undefined) {
+      visit(document, {
+        Scalar(place, scalar) {
+          if (place !== 'key' && ['number', 'boolean'].includes(typeof scalar.value))
+            scalar.value = scalar.source
+        },
+      })
+      written = document.toJS({ maxAliasCount: -1 })
+    }
+    const found = valueAt(written, path)
+    return typeof found === 'string' ? found : undefined
+  }
 }
 
 function syntaxError({ code, message, pos: [offset] }: YAMLParseError): FieldError {

@@ -75,6 +75,8 @@ export function readFields(document: YamlDocument, within?: string): Field {
       used.add(key)
       return result
     }
+    const written = (): string | undefined =>
+      typeof value === 'number' ? document.spellingOf?.(path) : undefined
     const items = (): Field[] => (Array.isArray(value) ? value.map((_, at) => field([...path, at])) : [])
     const entries = (): [string, Field][] =>
       isObject(value) ? Object.keys(value).map((one) => [one, field([...path, one])]) : []
@@ -85,7 +87,7 @@ export function readFields(document: YamlDocument, within?: string): Field {
       entries: () => (is('a mapping', isObject(value)) ? entries() : []),
       at: (dotted) => field([...path, ...dotted.split('.')]),
       parent: () => field(path.slice(0, -1)),
-      text: () => (is('text', typeof value !== 'object') ? take(String(value)) : undefined),
+      text: () => (is('text', typeof value !== 'object') ? take(written() ?? String(value)) : undefined),
       number: () => (is('a number', typeof value === 'number') ? take(Number(value)) : undefined),
       boolean: () => (is('true or false', typeof value === 'boolean') ? take(value === true) : undefined),
       texts: () => orNone(self.items().flatMap((item) => item.text() ?? [])),

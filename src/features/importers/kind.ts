@@ -163,7 +163,7 @@ function patchesOf(holder: Field): Field[] {
       const { documents, problems } = readYaml({ text: patch.value, file: '' })
       const [only] = documents
       if (!only || documents.length > 1 || problems.length > 0) return []
-      const root = readFields({ value: only.value, locate: () => patch.locate([]) }, patch.name)
+      const root = readFields({ ...only, locate: () => patch.locate([]) }, patch.name)
       if (!/^(Cluster|Init|Join|Kubelet|KubeProxy)Configuration$/.test(String(root.at('kind').value)))
         return []
       patch.use()

@@ -46,6 +46,8 @@ export function kubespraySettings(
     value: Object.fromEntries([...shared].map(([name, { value }]) => [name, value])),
     locate: ([name, ...rest], keyOf) =>
       inventory.locate([...(shared.get(String(name))?.path ?? []), ...rest], keyOf),
+    spellingOf: ([name, ...rest]) =>
+      inventory.spellingOf?.([...(shared.get(String(name))?.path ?? []), ...rest]),
   })
   const problems: Problem[] = []
   const ranges = {

@@ -1,15 +1,22 @@
 import { homedir } from 'node:os'
 import { dirname, resolve } from 'node:path'
 import { isObject } from '../../base/shape.ts'
+import type { SpellingOf } from '../yaml-source.ts'
 import { referencesIn } from './references.ts'
 import { COMPONENT_FIELDS } from './types.ts'
 
-/** A fraction is refused, because YAML has already turned 1.10 into 1.1. */
-const asText = (value: unknown): unknown =>
-  typeof value === 'boolean' || Number.isSafeInteger(value) ? String(value) : value
+/**
+ * A whole number such as 8e9 is written out. Others stay as they are written, because 1.30 may be a version, and 0640
+ * an octal number or an ID.
+ */
+function asText(value: unknown, written: string | undefined): unknown {
+  if (typeof value === 'boolean') return String(value)
+  if (typeof value !== 'number') return value
+  return Number.isSafeInteger(value) && !/^[-+]?0\d/.test(written ?? '') ? String(value) : (written ?? value)
+}
 
 /** kubeadm had a map until v1beta3, and has a list since. */
-function normalizeArgs(holder: unknown, field: string): void {
+function normalizeArgs(holder: unknown, field: string, spellingOf: SpellingOf): void {
   if (!isObject(holder)) return
   const given = holder[field]
   const listed = isObject(given) ? Object.entries(given).map(([name, value]) => ({ name, value })) : given
@@ -17,23 +24,30 @@ function normalizeArgs(holder: unknown, field: string): void {
   const plain = (name: unknown): unknown =>
     typeof name === 'string' && field !== 'extraEnvs' ? name.replaceAll('_', '-') : name
   if (Array.isArray(listed))
-    holder[field] = listed.map((one) =>
-      isObject(one) ? { ...one, name: plain(one.name), value: asText(one.value) } : one,
-    )
+    holder[field] = listed.map((one, index) => {
+      if (!isObject(one)) return one
+      const path = isObject(given) ? [field, String(one.name)] : [field, index, 'value']
+      return { ...one, name: plain(one.name), value: asText(one.value, spellingOf(path)) }
+    })
 }
 
 /**
  * Converts the usual spellings of settings to the one that the schema accepts. Changes `spec`.
  * @param file has the declaration. Relative paths begin in its folder.
+ * @param spellingOf takes paths below `spec`
  */
-export function normalizeSettings(spec: unknown, file: string): void {
+export function normalizeSettings(spec: unknown, file: string, spellingOf: SpellingOf): void {
   if (!isObject(spec)) return
   for (const component of [...COMPONENT_FIELDS, 'etcd'])
-    for (const field of ['extraArgs', 'extraEnvs']) normalizeArgs(spec[component], field)
-  normalizeArgs(spec, 'kubeletExtraArgs')
+    for (const field of ['extraArgs', 'extraEnvs'])
+      normalizeArgs(spec[component], field, (path) => spellingOf([component, ...path]))
+  normalizeArgs(spec, 'kubeletExtraArgs', spellingOf)
   if (isObject(spec.sysctls))
     spec.sysctls = Object.fromEntries(
-      Object.entries(spec.sysctls).map(([name, value]) => [name, asText(value)]),
+      Object.entries(spec.sysctls).map(([name, value]) => [
+        name,
+        asText(value, spellingOf(['sysctls', name])),
+      ]),
     )
   for (const { reference } of referencesIn(spec))
     if ('fromFile' in reference && reference.fromFile !== '')
