@@ -13,6 +13,7 @@ import { readdir } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { HoldfastError, isErrno } from '../errors.ts'
 import { bootId, startTimeOf } from '../system/process-identity.ts'
+import { runsAsRoot } from '../system/process-owner.ts'
 import { until } from '../until.ts'
 import { runProcess } from './run.ts'
 
@@ -55,7 +56,7 @@ export async function commandLine(pid: number): Promise<string[]> {
 export async function isRunByRoot(pid: number, program: string): Promise<boolean> {
   const status = await readIfThere(`/proc/${pid}/status`)
   // A process in a machine has a second number there.
-  if (!/^NSpid:\t\d+$/m.test(status) || !/^Uid:(\t0){4}$/m.test(status)) return false
+  if (!/^NSpid:\t\d+$/m.test(status) || !runsAsRoot(status)) return false
   try {
     // After an upgrade of its package, the file of a running program is gone.
     return basename(readlinkSync(`/proc/${pid}/exe`).replace(/ \(deleted\)$/, '')) === program

@@ -28,6 +28,10 @@ function tryRead<T>(read: () => T): T | undefined {
 
 const textOf = (path: string): string => tryRead(() => readFileSync(path, 'utf8')) ?? ''
 
+/** A copy of the rule in src/base/system/process-owner.ts, which this file cannot import. */
+const isStartedByRoot = (status: string, cgroup: string): boolean =>
+  /(^|\n)Uid:(\t0){4}\n/.test(status) || /(^|\n)\d+:[^:\n]*:\/kubepods(\.slice)?\//.test(cgroup)
+
 /**
  * Pods of users may run programs with the same name. Only static pods have a UID without dashes, which is part of their
  * cgroup's name.
@@ -40,6 +44,7 @@ function findProcess({ name, program, having, isUnit }: ComponentFacts): number 
     const words = textOf(`/proc/${pid}/cmdline`)
     if (basename(words.split('\0')[0] ?? '') !== program || !words.includes(having)) continue
     const cgroup = textOf(`/proc/${pid}/cgroup`)
+    if (!isStartedByRoot(textOf(`/proc/${pid}/status`), cgroup)) continue
     const isOurs = isUnit
       ? cgroup.includes(`/${name}.service`)
       : /pod[0-9a-f]{16}/.test(cgroup) && shares(pid, 'net')

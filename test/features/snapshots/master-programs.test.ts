@@ -9,7 +9,7 @@ test('only a static pod supplies a program, whatever other processes call themse
     '10/cmdline:kube-apiserver\0--from-a-user\0',
     `11/cmdline:sh\0pod\r10/cgroup:${staticPod}\0`,
     '13/cmdline:kube-apiserver\0--from-a-login\0',
-    `13/cgroup:${staticPod}`,
+    `13/cgroup:${staticPod.replace('/', '/user.slice/')}`,
     '13/status:Uid:\t1000\t0\t0\t0',
     '12/cmdline:etcd\0--listen-client-urls=https://127.0.0.1:4002\0',
     '20/cmdline:/usr/local/bin/kube-apiserver\0--secure-port=6443\0',

@@ -6,6 +6,7 @@ import { command } from '../../../agent/command.ts'
 import { writeDurably } from '../../../agent/files.ts'
 import { ports } from '../../../base/constants.ts'
 import { makeFolder } from '../../../base/system/files.ts'
+import { isStartedByRoot, type ProcessOrigin } from '../../../base/system/process-owner.ts'
 import { until } from '../../../base/until.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { apiPortIn, type Component, type Manifests, manifestsIn } from '../manifests/static-pod.ts'
@@ -32,14 +33,16 @@ export async function moveIfThere(from: string, to: string): Promise<void> {
 
 /**
  * Whether a process is a component of the control plane. Users' pods may run programs with the same name, but only
- * static pods have a UID without dashes, which is part of their cgroup's name. Pure.
+ * static pods have a UID without dashes, which is part of their cgroup's name. A user of the host can imitate
+ * that too, and the agent runs etcd's programs as root. Pure.
  */
 export function isComponent(
   component: Component,
-  { words, cgroup }: { words: readonly string[]; cgroup: string },
+  { words, ...origin }: ProcessOrigin & { words: readonly string[] },
 ): boolean {
   const hasPort = component !== 'etcd' || words.some((word) => word.includes(`:${ports.etcd.main.client}`))
-  return basename(words[0] ?? '') === component && hasPort && /pod[0-9a-f]{16}/.test(cgroup)
+  const isStaticPod = /pod[0-9a-f]{16}/.test(origin.cgroup) && isStartedByRoot(origin)
+  return basename(words[0] ?? '') === component && hasPort && isStaticPod
 }
 
 export function processOf(component: Component): number | undefined {
@@ -47,8 +50,11 @@ export function processOf(component: Component): number | undefined {
   const found = readdirSync('/proc').find((pid) => {
     try {
       const read = (name: string): string => readFileSync(`/proc/${pid}/${name}`, 'utf8')
-      const info = /^\d+$/.test(pid) && { words: read('cmdline').split('\0'), cgroup: read('cgroup') }
-      return info && isComponent(component, info) && readlinkSync(`/proc/${pid}/ns/net`) === hostNetwork
+      const words = /^\d+$/.test(pid) ? read('cmdline').split('\0') : []
+      // Several loops ask often, and a host has thousands of processes.
+      if (!words[0]?.endsWith(component)) return false
+      const info = { words, cgroup: read('cgroup'), status: read('status') }
+      return isComponent(component, info) && readlinkSync(`/proc/${pid}/ns/net`) === hostNetwork
     } catch {
       // It has just ended.
       return false

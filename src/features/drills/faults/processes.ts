@@ -2,6 +2,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { command } from '../../../agent/command.ts'
 import { ports } from '../../../base/constants.ts'
 import { HoldfastError } from '../../../base/errors.ts'
+import { isStartedByRoot } from '../../../base/system/process-owner.ts'
 import { type Component, faultUnit } from './fault.ts'
 import { saveUndo, signal } from './undo.ts'
 
@@ -10,13 +11,15 @@ const portOf: Record<Component, number> = { etcd: ports.etcd.main.client, 'kube-
 /** The fault cannot be injected here, and nothing was changed. */
 export const cannotInject = (why: string): HoldfastError => new HoldfastError('drill-refused', why)
 
-/** Finds a component by its port in the machine's own network, so that an application's etcd is never hit. */
+/** Finds a component by its port in the machine's own network, so that an application's or a user's etcd is never hit. */
 export async function pidOf(component: Component): Promise<number> {
   const port = portOf[component]
   const sockets = await command('ss', ['--no-header', '-ltnp', `sport = :${port}`])
-  const pid = new RegExp(`"${component}",pid=(\\d+)`).exec(sockets)?.[1]
-  if (pid === undefined) throw cannotInject(`${component} does not listen on port ${port}`)
-  return Number(pid)
+  for (const [, pid] of sockets.matchAll(new RegExp(`"${component}",pid=(\\d+)`, 'g'))) {
+    const read = (name: string): Promise<string> => readFile(`/proc/${pid}/${name}`, 'utf8').catch(() => '')
+    if (isStartedByRoot({ status: await read('status'), cgroup: await read('cgroup') })) return Number(pid)
+  }
+  throw cannotInject(`${component} does not listen on port ${port}`)
 }
 
 export async function hang(pids: number[]): Promise<void> {

@@ -9,7 +9,7 @@ type Component = 'etcd' | 'kube-apiserver'
 const listing =
   'cd /proc; grep -saHE "etcd|kube-apiserver|pod|^Uid:" [0-9]*/cmdline [0-9]*/cgroup [0-9]*/status || true'
 
-/** Finds a static pod's process in the output of `listing`. Any user can imitate its name and its cgroup's. Pure. */
+/** Finds a static pod's process in the output of `listing`. Pure. */
 export function pidIn(listed: string, component: Component): string | undefined {
   const files = new Map<string, string>()
   for (const [, file = '', line] of listed.matchAll(/(?<=^|\n)(\d+\/\w+):([^\n]*)/g))
@@ -17,9 +17,12 @@ export function pidIn(listed: string, component: Component): string | undefined 
   const textOf = (pid: string, name: string): string => files.get(`${pid}/${name}`) ?? ''
   return [...files.keys()]
     .map((file) => file.replace(/\/.*/, ''))
-    .filter((pid) => /^Uid:(\t0){4}$/m.test(textOf(pid, 'status')))
     .find((pid) =>
-      isComponent(component, { words: textOf(pid, 'cmdline').split('\0'), cgroup: textOf(pid, 'cgroup') }),
+      isComponent(component, {
+        words: textOf(pid, 'cmdline').split('\0'),
+        cgroup: textOf(pid, 'cgroup'),
+        status: textOf(pid, 'status'),
+      }),
     )
 }
 
