@@ -9,16 +9,33 @@ fail() {
 }
 
 # Root must not run what a user could have changed.
-if [ "$(id -u)" = 0 ]; then parent=/usr/local/lib; else parent=${XDG_CACHE_HOME:-${HOME-}/.cache}; fi
+uid=$(id -u)
+if [ "$uid" = 0 ]; then parent=/usr/local/lib; else parent=${XDG_CACHE_HOME:-${HOME-}/.cache}; fi
 parent=${HOLDFAST_RELEASES:-$parent/holdfast-releases}
+remedy='Name another folder in HOLDFAST_RELEASES.'
+
+# Whoever can change a folder can replace what is in it. In one like /tmp, the sticky bit prevents that.
+refuse_shared() {
+  entry=$(ls -ldn "$1") || fail "$1 cannot be read. $remedy"
+  read -r mode _ owner group _ <<END
+$entry
+END
+  [ "$owner" = 0 ] || [ "$owner" = "$uid" ] || fail "Another user owns $1, and could replace Holdfast's programs. $remedy"
+  case $mode in d????????[tT]*) [ "$1" = "$parent/$release" ] || return 0 ;; esac
+  case $mode in
+    d????-??-*) return 0 ;;
+    # Many systems give each user a group of the same name, and let it write.
+    d???????-*) if [ "$group" = "$(id -g)" ] && [ "$(id -gn)" = "$(id -un)" ]; then return 0; fi ;;
+  esac
+  fail "Other users can change $1, and could replace Holdfast's programs. $remedy"
+}
 
 # A power cut can leave files empty, and a shell would run an empty file without an error.
 is_unpacked() { [ -s "$parent/$release/holdfast" ] && [ -s "$parent/$release"/node_modules/node-*/bin/node ]; }
 
 unpack() (
-  remedy='Name another folder in HOLDFAST_RELEASES.'
   umask 022
-  mkdir -p "$parent" && draft=$(mktemp -d "$parent/.unpacking.XXXXXX") || fail "$parent cannot be written. $remedy"
+  draft=$(mktemp -d "$parent/.unpacking.XXXXXX") || fail "$parent cannot be written. $remedy"
   trap 'rm -rf "$draft"' EXIT
   trap 'exit 130' HUP INT TERM
   # In this order, because another start's folder appears whole.
@@ -34,5 +51,16 @@ unpack() (
   mv "$draft/$release" "$parent/" 2>/dev/null || is_unpacked || fail "$parent/$release is incomplete. Remove it."
 )
 
+# A link could be changed after the check, so the path has none from here on.
+resolved=$(umask 022 && mkdir -p -- "$parent" && CDPATH= cd -P -- "$parent" && pwd -P) || fail "$parent cannot be written. $remedy"
+parent=$resolved
+folder=$parent
+while [ -n "$folder" ]; do
+  refuse_shared "$folder"
+  folder=${folder%/*}
+done
+if [ -e "$parent/$release" ]; then refuse_shared "$parent/$release"; fi
 is_unpacked || unpack
+# Another user may have created it meanwhile.
+refuse_shared "$parent/$release"
 HOLDFAST_EXECUTABLE=$0 exec "$parent/$release/holdfast" "$@"

@@ -1,0 +1,95 @@
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  readFileSync,
+  realpathSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { join } from 'node:path'
+import { execa } from 'execa'
+import { beforeEach, expect, test } from 'vitest'
+import { scratch } from './assets/scratch.ts'
+
+/* The start script of the executable, with an archive of two scripts in place of a release. */
+
+const nobody = 65534
+let dir: string
+
+function writeRelease(folder: string, says: string): void {
+  mkdirSync(join(folder, 'node_modules/node-any/bin'), { recursive: true, mode: 0o755 })
+  for (const program of ['holdfast', 'node_modules/node-any/bin/node'])
+    writeFileSync(join(folder, program), `#!/bin/sh\necho ${says}\n`, { mode: 0o755 })
+}
+
+const startWith = (releases: string) =>
+  execa('sh', [join(dir, 'holdfast')], { cwd: dir, env: { HOLDFAST_RELEASES: releases }, reject: false })
+
+beforeEach(async () => {
+  dir = realpathSync(await scratch())
+  writeRelease(join(dir, 'release'), 'packed')
+  const archive = await execa('tar', ['-czf', '-', 'release'], {
+    cwd: dir,
+    encoding: 'buffer',
+    stripFinalNewline: false,
+  })
+  const script = readFileSync(join(import.meta.dirname, '../scripts/executable.sh'), 'utf8')
+  const head = script
+    .replace('@RELEASE@', 'release')
+    .replace('@ARCHIVE_LINE@', `${script.split('\n').length}`)
+  writeFileSync(join(dir, 'holdfast'), Buffer.concat([Buffer.from(head), archive.stdout]))
+})
+
+async function expectRefused(folder: string, change: (path: string) => void): Promise<void> {
+  writeRelease(join(dir, 'shared/releases/release'), 'planted')
+  change(join(dir, folder))
+
+  expect(await startWith('shared/releases')).toMatchObject({
+    exitCode: 1,
+    stdout: '',
+    stderr: expect.stringContaining(`${join(dir, folder)},`),
+  })
+}
+
+const folders = ['shared/releases/release', 'shared/releases', 'shared']
+
+test('it runs from a new folder, also through a link into a folder like /tmp', async () => {
+  mkdirSync(join(dir, 'like tmp'))
+  chmodSync(join(dir, 'like tmp'), 0o1777)
+  symlinkSync('like tmp', join(dir, 'link'))
+
+  for (const releases of ['new/releases', 'link', 'link'])
+    expect(await startWith(releases)).toMatchObject({ stdout: 'packed', stderr: '' })
+})
+
+test.each(folders)('it runs nothing if everyone may write to %s', (folder) =>
+  expectRefused(folder, (path) => chmodSync(path, 0o757)),
+)
+
+test('the sticky bit does not protect the release’s own folder', () =>
+  expectRefused('shared/releases/release', (path) => chmodSync(path, 0o1777)))
+
+test('it follows no link in place of the release', async () => {
+  mkdirSync(join(dir, 'releases'), { mode: 0o755 })
+  symlinkSync('../release', join(dir, 'releases/release'))
+
+  expect(await startWith('releases')).toMatchObject({ exitCode: 1, stdout: '' })
+})
+
+const asRoot = test.runIf(process.getuid() === 0)
+
+asRoot.each(folders)('it runs nothing if another user owns %s', (folder) =>
+  expectRefused(folder, (path) => chownSync(path, nobody, 0)),
+)
+
+asRoot('only the caller’s own group may write', async () => {
+  mkdirSync(join(dir, 'own'))
+  chmodSync(join(dir, 'own'), 0o775)
+
+  expect(await startWith('own')).toMatchObject({ stdout: 'packed' })
+  await expectRefused('shared', (path) => {
+    chownSync(path, 0, nobody)
+    chmodSync(path, 0o775)
+  })
+})
