@@ -1,5 +1,6 @@
 import { readKubeconfig } from '../../state/pki/kubeconfig.ts'
 import { KubeApiError, type KubeConnection, kubeApiError, openTransport } from './api-transport.ts'
+import { toGoJson } from './go-json.ts'
 import { listReader, parseObject } from './list-reader.ts'
 
 export type { KubeConnection } from './api-transport.ts'
@@ -109,7 +110,7 @@ export function kubeApi(connection: KubeConnection): KubeApi {
     const text = await transport.text({
       method,
       path,
-      ...(body === undefined ? {} : { body: JSON.stringify(body) }),
+      ...(body === undefined ? {} : { body: toGoJson(body) }),
       ...(contentType ? { contentType } : {}),
     })
     return JSON.parse(text) as T

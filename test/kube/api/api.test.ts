@@ -113,6 +113,16 @@ describe('verbs', () => {
     expect(received.map((request) => request.who)).toEqual(Array(4).fill('agent-1'))
   })
 
+  test('a body has the bytes that Go would write', async () => {
+    handler = answer(200, {})
+
+    await api.create('/x', { b: 'a >b && c <\u2028', a: { 9: '', 10: '', '1a': '', '-': '' } })
+
+    expect(received[0].text).toBe(
+      String.raw`{"b":"a \u003eb \u0026\u0026 c \u003c\u2028","a":{"-":"","10":"","1a":"","9":""}}`,
+    )
+  })
+
   test('a kept connection gathers no listeners', async () => {
     handler = answer(200, {})
     const warnings: Error[] = []
