@@ -27,10 +27,8 @@ test('the newest hundred are kept, and no two have the same time', () => {
   expect(new Set(kept.map(({ at }) => at)).size).toBe(100)
 })
 
-test('a week of backups does not push out a repair', () => {
-  const backups = Array.from({ length: 672 }, (_, n) =>
-    event((n + 1) * 900_000, 'b', { reason: 'BackupTaken' }),
-  )
+test.each(['BackupTaken', 'BackupsEvicted'])('a week of %s does not push out a repair', (reason) => {
+  const backups = Array.from({ length: 672 }, (_, n) => event((n + 1) * 900_000, 'b', { reason }))
 
   expect([event(0, 'repair'), ...backups].reduce(withEvent, [])[0].message).toBe('repair')
 })

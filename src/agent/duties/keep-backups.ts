@@ -9,6 +9,7 @@ import { command } from '../command.ts'
 import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
 import { recordEvent } from '../events/record.ts'
+import type { ScheduledBackup } from '../tasks/backup.ts'
 import { longestTaskMs, parseTaskAnswer, taskNodeFlags } from '../tasks/protocol.ts'
 import { sleepUnlessAborted } from '../tick.ts'
 
@@ -53,10 +54,13 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
 
 /** Takes a scheduled backup. @param question of the task `backup`, which differs between clouds */
 export async function backUp(etcd: EtcdName, question: object): Promise<void> {
-  await runApart('backup', question).catch((error: unknown) => {
+  const answer = await runApart('backup', question).catch((error: unknown) => {
     recordEvent('BackupFailed', `could not back up etcd ${etcd}: ${messageOf(error)}`)
     throw error
   })
+  const { evicted } = answer as ScheduledBackup
+  if (evicted)
+    recordEvent('BackupsEvicted', `the disk is short of space, so it deleted ${evicted.join(', ')}`)
   recordEvent('BackupTaken', `backed up etcd ${etcd}`)
 }
 

@@ -40,6 +40,7 @@ const severities = {
   PowerControlFailed: 'warning',
   BackupTaken: 'normal',
   BackupFailed: 'warning',
+  BackupsEvicted: 'warning',
 } as const
 
 export type Reason = keyof typeof severities
@@ -48,6 +49,7 @@ export type Reason = keyof typeof severities
 const repeatAfterMs = 10 * 60_000
 /** Routine backups must not push other events out either. */
 const backupsKept = 8
+const routineReasons: readonly Reason[] = ['BackupTaken', 'BackupsEvicted']
 
 /** Returns the same list if the event repeats a recent one. Pure. */
 export function withEvent(events: readonly AgentEvent[], event: AgentEvent): readonly AgentEvent[] {
@@ -62,7 +64,9 @@ export function withEvent(events: readonly AgentEvent[], event: AgentEvent): rea
   let freeMs = atMs
   while (taken.has(freeMs)) freeMs++
   const all = [...events, { ...event, at: new Date(freeMs).toISOString() }]
-  const oldBackups = all.filter(({ reason }) => reason === 'BackupTaken').slice(0, -backupsKept)
+  const oldBackups = routineReasons.flatMap((routine) =>
+    all.filter(({ reason }) => reason === routine).slice(0, -backupsKept),
+  )
   return all.filter((one) => !oldBackups.includes(one)).slice(-eventsPerMachine)
 }
 

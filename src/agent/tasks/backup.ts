@@ -23,6 +23,11 @@ export interface BackupQuestion {
   manual: boolean
 }
 
+export interface ScheduledBackup extends Backup {
+  /** The IDs of the backups that were deleted to make room for it. */
+  evicted?: string[]
+}
+
 /**
  * Takes a snapshot of one etcd cluster, from a follower where there is one, proves that it holds what the member
  * holds, and sends it to the cloud.

@@ -25,6 +25,13 @@ interface BackupFolder extends BackupStore {
   secretsKeys(backup: Backup): Promise<string | undefined>
 }
 
+/** Backups on a disk, which may run out of space. */
+export interface FolderStore extends BackupStore {
+  /** What removing its snapshot frees. */
+  bytesOf(backup: Backup): Promise<number>
+  remove(backup: Backup): Promise<void>
+}
+
 interface FoundBackup {
   backup: Backup
   folder: string
@@ -41,7 +48,7 @@ export function backupFolder(home: Pick<Home, 'dir'>): BackupFolder {
 }
 
 /** Backups in `ROOT/CLUSTER/UUID`. */
-export function backupsInFolder(root: string): BackupStore {
+export function backupsInFolder(root: string): FolderStore {
   const folderOf = ({ cluster, uuid }: Backup): string => join(root, cluster, uuid)
   const fileOf = (backup: Backup, file: 'snapshot' | 'state' | 'record'): string =>
     join(folderOf(backup), filesOf(backup)[file])
@@ -63,6 +70,11 @@ export function backupsInFolder(root: string): BackupStore {
   return {
     location: root,
     list,
+    remove,
+    async bytesOf(backup) {
+      const file = await stat(fileOf(backup, 'snapshot')).catch(ignoreErrno('ENOENT'))
+      return file?.nlink === 1 ? file.size : 0
+    },
     async add(backup, file, sealed) {
       await verify(backup, file)
       if ((await readIfThere(fileOf(backup, 'record'))) !== undefined) throw backupExists(backup)

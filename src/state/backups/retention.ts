@@ -52,6 +52,41 @@ export function expiredBackups<T extends Dated>(backups: readonly T[], nowMs: nu
   return past.filter((backup) => !staying.has(backup))
 }
 
+export interface EvictionFacts<T> {
+  backups: readonly T[]
+  damaged: readonly T[]
+  /** The backups at the destination. */
+  copies: readonly Dated[]
+  /** Whether the next backup fits once these are gone. */
+  fitsWithout(gone: readonly T[]): boolean
+  nowMs: number
+}
+
+/** The newest backup that is not damaged, and the last such one before each restore or recovery. Pure. */
+export function lastOfGenerations<T extends Dated>({ backups, damaged, nowMs }: EvictionFacts<T>): T[] {
+  const usable = backups.filter((one) => !isFromFuture(one, nowMs) && !damaged.includes(one)).sort(byAge)
+  const generations = Map.groupBy(usable, (one) => `${seriesOf(one)},${one.generation}`)
+  return [...generations.values()].flatMap((some) => some.slice(0, 1))
+}
+
+/**
+ * The backups to remove early, so that the next one fits: damaged ones, those with a copy, and then the others, each
+ * from the oldest on. Undefined if that is not enough. Pure.
+ */
+export function evictions<T extends Dated>(facts: EvictionFacts<T>): T[] | undefined {
+  const { backups, damaged, copies, fitsWithout, nowMs } = facts
+  const staying = lastOfGenerations(facts)
+  const hasCopy = (one: T): boolean =>
+    copies.some((copy) => seriesOf(copy) === seriesOf(one) && copy.takenAt === one.takenAt)
+  const rankOf = (one: T): number => (damaged.includes(one) ? 0 : hasCopy(one) ? 1 : 2)
+  const candidates = backups
+    .filter((one) => !one.manual && !isFromFuture(one, nowMs) && !staying.includes(one))
+    .sort((one, other) => rankOf(one) - rankOf(other) || byAge(other, one))
+  for (let count = 0; count <= candidates.length; count++)
+    if (fitsWithout(candidates.slice(0, count))) return candidates.slice(0, count)
+  return undefined
+}
+
 /** The backups whose retention counts. */
 export function newestOfSeries<T extends Dated>(backups: readonly T[], nowMs: number): T[] {
   const past = backups.filter((backup) => !isFromFuture(backup, nowMs)).sort(byAge)

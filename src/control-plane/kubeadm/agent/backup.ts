@@ -1,16 +1,17 @@
 import { existsSync } from 'node:fs'
-import { readFile, statfs } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { networkInterfaces } from 'node:os'
 import { readIfThere } from '../../../agent/files.ts'
-import { notTaken, withSnapshot } from '../../../agent/tasks/backup.ts'
+import { type ScheduledBackup, withSnapshot } from '../../../agent/tasks/backup.ts'
 import { longestTaskMs } from '../../../agent/tasks/protocol.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
-import { fillsDisk, makeFolder } from '../../../base/system/files.ts'
+import { makeFolder } from '../../../base/system/files.ts'
 import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
 import { recordBoundGroup } from '../../../kube/api/administrators.ts'
 import { fromKubeconfig } from '../../../kube/api/api.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
-import type { Backup } from '../../../state/backups/backup.ts'
+import { type Backup, ignoreNewer } from '../../../state/backups/backup.ts'
 import { destinationFormat, openDestination } from '../../../state/backups/destination.ts'
 import { backupsInFolder } from '../../../state/backups/folder.ts'
 import { keepBackup } from '../../../state/backups/keep.ts'
@@ -36,6 +37,7 @@ import {
 } from '../paths.ts'
 import { passwordsIn } from '../power/controls.ts'
 import { type AgentSettings, clusterIn } from '../settings.ts'
+import { makeRoom } from './backup-room.ts'
 import { clusterUuid, copyEtcdTools, generationOf, ownMember, ownUrl } from './etcd.ts'
 import { ownSettings, readFiles } from './files.ts'
 import { ownControls } from './power.ts'
@@ -50,10 +52,10 @@ export interface BackupQuestion {
 }
 
 /** Takes a verified snapshot of this host's member, and encrypts it together with what a master needs. */
-export const takeBackup = (question: BackupQuestion): Promise<Backup> =>
+export const takeBackup = (question: BackupQuestion): Promise<ScheduledBackup> =>
   withHostLock(hostLockFile('backup'), { timeoutMs: longestTaskMs }, () => takeAlone(question))
 
-async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<Backup> {
+async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<ScheduledBackup> {
   const settings = given ?? (await ownSettings())
   const cluster = clusterIn(settings).metadata.name
   const pods = ownManifests()
@@ -76,16 +78,34 @@ async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<B
   // Prune first, to free space on a full disk. An unreachable destination is reported below.
   if (!manual) await backups.prune(cluster).catch(() => {})
   const client = await ownMember()
+  const evicted: string[] = []
   try {
-    if (!manual) await refuseFullDisk((await client.status()).dbSizeBytes)
-    return await withSnapshot([{ client, url: ownUrl(), seat: settings.node }], 'main', (snapshot, file) => {
-      const about = { cluster, uuid: clusterUuid(), generation: generationOf(snapshot.revision), manual }
-      return keepBackup(
-        keeper,
-        { ...snapshot, ...about, kubernetesVersion: versionIn(pods) ?? 'unknown' },
-        file,
-      )
-    })
+    if (!manual) {
+      const listCopies = async (): Promise<Backup[]> =>
+        (await backups.list(cluster, ignoreNewer)).filter(({ copiedTo }) => copiedTo)
+      const [folders, { dbSizeBytes }] = [
+        { scratch: stateFolder, kept: backupsFolder },
+        await client.status(),
+      ]
+      for await (const { id } of makeRoom(folders, dbSizeBytes, { cluster, listCopies })) evicted.push(id)
+    }
+    const taken = await withSnapshot(
+      [{ client, url: ownUrl(), seat: settings.node }],
+      'main',
+      (snapshot, file) => {
+        const about = { cluster, uuid: clusterUuid(), generation: generationOf(snapshot.revision), manual }
+        return keepBackup(
+          keeper,
+          { ...snapshot, ...about, kubernetesVersion: versionIn(pods) ?? 'unknown' },
+          file,
+        )
+      },
+    )
+    return evicted.length > 0 ? { ...taken, evicted } : taken
+  } catch (error) {
+    if (evicted.length === 0) throw error
+    const message = `${messageOf(error)}. To make room, ${evicted.join(', ')} had been deleted`
+    throw new HoldfastError('backup-not-taken', message, { cause: error })
   } finally {
     client.close()
   }
@@ -114,11 +134,6 @@ function withDestination(own: BackupStore, { destination }: AgentSettings): Back
     own,
     openDestination(destinationFormat.parse(destination, settingsFile), { credentials }, stateFolder),
   )
-}
-
-async function refuseFullDisk(sizeBytes: number): Promise<void> {
-  if (fillsDisk(await statfs(stateFolder), 2 * sizeBytes))
-    throw notTaken('main', `less than a fifth of the disk of ${stateFolder} would be free`)
 }
 
 async function readMasterFiles(name: string): Promise<MasterFiles> {
