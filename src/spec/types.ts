@@ -99,6 +99,8 @@ export interface HostSpec {
   identityFile?: string
   /** A host to connect through: `[user@]host[:port]`. */
   jump?: string
+  /** What fails together, such as a rack. Default: its Node's label `topology.kubernetes.io/zone`. */
+  zone?: string
   power?: PowerSpec
 }
 

@@ -18,6 +18,7 @@ const severities = {
   EtcdLearnerAdded: 'normal',
   EtcdLearnerPromoted: 'normal',
   EtcdMemberRemoved: 'warning',
+  EtcdLeaderTransferred: 'warning',
   EtcdMemberRestarted: 'warning',
   EtcdDataLost: 'warning',
   EtcdDataSetAside: 'warning',

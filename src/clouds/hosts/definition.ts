@@ -48,6 +48,9 @@ const fields = {
         port: count('The SSH port.', { minimum: 1, maximum: 65535 }).optional(),
         identityFile: text('The private key for SSH.').optional(),
         jump: text('A host to connect through: [user@]host[:port].').optional(),
+        zone: text(
+          "What fails together, such as a rack. Default: its Node's label `topology.kubernetes.io/zone`.",
+        ).optional(),
         power: power.optional(),
       }),
     )

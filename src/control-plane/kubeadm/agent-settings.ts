@@ -79,7 +79,7 @@ export function isSameSettings(one: AgentSettings, other: AgentSettings | undefi
     const hosts = [
       spec.hosts?.map(({ name, role }) => `${name} ${role === 'node'}`).sort(),
       mastersAmong(spec.hosts ?? []).length,
-      Object.fromEntries(spec.hosts?.map(({ name, power }) => [name, power]) ?? []),
+      Object.fromEntries(spec.hosts?.map(({ name, zone, power }) => [name, { zone, power }]) ?? []),
     ]
     // Backups and `adopt` take the declared settings from here.
     const declared = [settingsIn(spec, CLUSTER_SETTINGS), spec.etcd.extraArgs]

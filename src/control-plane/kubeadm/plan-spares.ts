@@ -7,7 +7,7 @@ import { mastersAmong, poolAmong } from '../../spec/host-roles.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 import type { HostsObservation } from './checks/check-hosts.ts'
 import type { Access } from './connect/access.ts'
-import { controlPlaneFingerprint } from './manifests/fingerprint.ts'
+import { fingerprintsOf } from './manifests/fingerprint.ts'
 import type { Manifests } from './manifests/static-pod.ts'
 import type { ObservedCluster } from './observe/observe.ts'
 import { unfinishedRotation } from './rotation/record.ts'
@@ -35,7 +35,10 @@ export async function currentSpares(
   )
   if (prepared.length === 0) return []
   const fingerprint = (node: HostNode, manifests: Manifests = {}): Promise<string | undefined> =>
-    controlPlaneFingerprint(hostOf(node.name, node.internalIp), manifests).catch(() => undefined)
+    fingerprintsOf(hostOf(node.name, node.internalIp), manifests).then(
+      (found) => found.fingerprint,
+      () => undefined,
+    )
   const [ofMasters, ofSpares] = await Promise.all([
     Promise.all(nodes.filter(hasControlPlane).map((node) => fingerprint(node, facts.get(node.name)?.pods))),
     Promise.all(prepared.map((node) => fingerprint(node, facts.get(node.name)?.sparePods))),

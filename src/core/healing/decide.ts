@@ -1,150 +1,210 @@
+import { compareVersions, minorOf } from '../../spec/kubernetes-version.ts'
 import { majority } from '../quorum/majority.ts'
-import type { Clock, Clocks } from '../repair/clocks.ts'
 import type { HealingNote } from './leadership.ts'
 import {
   currentReport,
-  emptyRecord,
+  downIn,
+  foreignChangeIn,
   type HealingRecord,
-  isVoter,
+  learnerIn,
+  linkBetween,
   type Pool,
   type PoolHost,
-  waitMs,
-  whyNoSpare,
+  servingIn,
+  sparesIn,
+  votersIn,
+  whyHeld,
   whyPaused,
 } from './pool.ts'
+import { settledRecord, withLearner, withRemoval } from './record.ts'
+import {
+  backOffMs,
+  hasMastersKeys,
+  isLikeMasters,
+  isTested,
+  rankSuccessors,
+  whyUnready,
+} from './successor.ts'
+import { betterLeaderIn, clockOf, noticeMs, type PoolWatch } from './watch.ts'
 
 /** What the agent beside etcd's leader decides from. */
-export interface PoolSituation extends Pool {
+export interface PoolSituation extends Pool, PoolWatch {
   self: string
-  /** How many masters are declared. */
-  masters: number
   afterMs: number
+  /** The leader's. */
+  etcdVersion: string
   /** Its host has just started, so the others may be starting too. */
   isBooting: boolean
-  /** A drill is running. The members that it costs must not use up the attempts for real faults. */
-  isDrilled?: boolean
-  clocks: Clocks
+  /** A drill is running. The members that it costs must not count as failures. */
+  isDrilled: boolean
 }
 
 export type HealingStep =
   | { do: 'remove'; host: string; id: string; why: string }
   | { do: 'add-learner'; host: string }
-  | { do: 'promote'; host: string; id: string }
+  | { do: 'promote' | 'transfer-leadership'; host: string; id: string }
 
 export interface Healing {
   step?: HealingStep
   /** Must be stored before the step is taken. */
-  record?: HealingRecord
+  record?: HealingRecord | undefined
   notes: HealingNote[]
 }
 
-/** After this many new members in a row, no further voter is removed. */
-const mostAttempts = 3
-/** A vacancy is still filled then, but only by a host that has been ready for this long. */
-const retryMs = 60 * 60_000
-/** Masters that stay healthy for this long start afresh. */
-const provenMs = 10 * 60_000
+/** An administrator has this long between two steps of a change, such as `member remove` and `member add`. */
+const foreignChangeMs = 60 * 60_000
 /** The database may be large. */
 const learnsWithinMs = 10 * 60_000
+/** kubelet starts a learner in this time. */
+const startsWithinMs = 60_000
 /** A host that lost its data stops its control plane in this time. Then a spare gets its place. */
 const rejoinsWithinMs = 2 * 60_000
-/** A member that restarts and an agent that is updated are back within this time. */
-const noticeMs = 15_000
-
-const exhausted = `${mostAttempts} new members in a row did not last. Find the cause, then run \`holdfast update cluster\` or \`holdfast host replace\``
 
 /** Decides the next change of etcd's members on existing hosts. docs/reference/healing.md has the rules. */
 export function decideHealing(situation: PoolSituation): Healing {
-  const { notes, ...next } = decideMembers(situation)
-  const unfit = spares(situation).flatMap((host) => {
-    const why = whyNoSpare(situation, host)
-    const isNoticed = why && clockOf(situation, host).brokenMs >= noticeMs
-    return isNoticed ? { host: host.name, text: `this spare cannot take a master's place: ${why}` } : []
-  })
-  return { ...next, notes: [...notes, ...unfit] }
+  const pause = whyPaused(situation)
+  if (pause) return leaveAlone(situation, pause)
+  const record = settledRecord(situation, situation.isDrilled)
+  const next = decideMembers({ ...situation, record: record ?? situation.record })
+  return { record, ...next }
 }
-
-const noClock: Clock = { brokenMs: 0, countedMs: 0, healthyMs: 0, stage: '' }
-const clockOf = ({ clocks }: PoolSituation, { name }: PoolHost): Clock => clocks.get(name) ?? noClock
-const spares = ({ hosts }: Pool): PoolHost[] => hosts.filter(({ member }) => !member)
-const readySpares = (pool: Pool): PoolHost[] => spares(pool).filter((host) => !whyNoSpare(pool, host))
 
 function decideMembers(situation: PoolSituation): Healing {
-  const { hosts, masters, record } = situation
-  const voters = hosts.filter(isVoter)
-  const down = voters.filter(({ member }) => !member?.serves)
-  const pause = whyPaused(situation)
-  if (pause) {
-    const notes = down.flatMap((host) => noteOf(situation, host, { leave: pause }))
-    return { notes: voters.length < masters ? [...notes, lacking(situation, pause)] : notes }
-  }
-  const learner = hosts.find((host) => host.member && !isVoter(host))
+  const { self, masters, record } = situation
+  const change = foreignChangeIn(situation)
+  if (change) return waitForAdministrator(situation, change)
+  const { name, member } = betterLeaderIn(situation, self) ?? {}
+  if (name && member && situation.betterLeader.countedMs >= noticeMs)
+    return { step: { do: 'transfer-leadership', host: name, id: member.id }, notes: [] }
+  const learner = learnerIn(situation)
   if (learner) return decideLearner(situation, learner)
-  if (down.length > 0) return decideRemoval(situation, down)
-  if (voters.length < masters) return decideVacancy(situation)
-  const isProven =
-    situation.isDrilled || voters.every((host) => clockOf(situation, host).healthyMs >= provenMs)
-  return { ...(isProven && record.attempts > 0 && { record: emptyRecord }), notes: [] }
+  const isShort = record.swap !== undefined && votersIn(situation).length < masters
+  const isAnyDown = downIn(situation).length > 0
+  if (isShort && (!isAnyDown || addsDespiteSilence(situation))) return decideVacancy(situation)
+  return isAnyDown ? decideRemoval(situation) : { notes: [] }
 }
+
+function leaveAlone(situation: PoolSituation, leave: string): Healing {
+  const notes = downIn(situation).flatMap((host) => noteOf(situation, host, { leave }))
+  const isShort = votersIn(situation).length < situation.masters
+  return { notes: isShort ? [...notes, lacking(situation, leave)] : notes }
+}
+
+function waitForAdministrator(situation: PoolSituation, change: string): Healing {
+  const { self, record, afterMs, foreignChange } = situation
+  const notes = downIn(situation).flatMap((host) => noteOf(situation, host, { leave: change }))
+  const text = `${change}, so it changes nothing. Finish your change, or run \`holdfast update cluster --yes\``
+  // Two voters would fail twice as often as this one.
+  if (votersIn(situation).length === 1 || situation.rival)
+    return { notes: [...notes, { host: self, text, needsOperator: true }] }
+  const inMs = Math.max(foreignChangeMs, afterMs) - foreignChange.countedMs
+  if (inMs <= 0) return { record: { ...record, swap: [] }, notes }
+  return {
+    notes: [
+      ...notes,
+      { host: self, text: `${text}. Otherwise healing takes over`, inMs, needsOperator: true },
+    ],
+  }
+}
+
+/** The first patches that accept a learner while a voter is silent. See `mayAddMember` in etcd's server.go. */
+const firstLenientPatches: Record<string, string> = { '3.5': '3.5.30', '3.6': '3.6.11' }
+
+/** Those releases want a majority of the voters plus the newcomer. Earlier ones want every voter. */
+function isLenient({ etcdVersion }: PoolSituation): boolean {
+  return compareVersions(etcdVersion, firstLenientPatches[minorOf(etcdVersion)] ?? '3.7.0') >= 0
+}
+
+const addsDespiteSilence = (situation: PoolSituation): boolean =>
+  isLenient(situation) && servingIn(situation).length >= majority(votersIn(situation).length + 1)
+
+const readyMs = (situation: PoolSituation, host: PoolHost): number => clockOf(situation, host).healthyMs
+
+/** The hosts that are ready, and have waited long enough after their last failure. */
+const candidatesIn = (situation: PoolSituation): PoolHost[] =>
+  sparesIn(situation).filter(
+    (host) =>
+      !whyUnready(situation, host) &&
+      readyMs(situation, host) >= backOffMs(situation, host, situation.afterMs),
+  )
+
+const successorsIn = (situation: PoolSituation): PoolHost[] =>
+  candidatesIn(situation).filter((host) => isTested(situation, host))
+
+/** The leader has to send a learner its snapshot. */
+const isReachedByLeader = ({ hosts, self }: PoolSituation, host: PoolHost): boolean =>
+  hosts.some((one) => one.name === self && linkBetween(one, host) === 'open')
 
 function decideLearner(situation: PoolSituation, host: PoolHost): Healing {
   const { name, member: { id = '', state, serves } = {} } = host
   const notes = [{ host: name, text: 'it is becoming a master' }]
+  const remove = (why: string, isFailure: boolean): Healing => ({
+    step: { do: 'remove', host: name, id, why },
+    record: withRemoval(situation, host, isFailure),
+    notes: [],
+  })
   // An agent that slept before it added this one did not know that the place was taken.
-  if (situation.hosts.filter(isVoter).length >= situation.masters)
-    return { step: { do: 'remove', host: name, id, why: 'etcd has all its voters' }, notes: [] }
-  const limitMs = host.isReporting ? Math.max(learnsWithinMs, situation.afterMs) : situation.afterMs
-  if (clockOf(situation, host).countedMs >= limitMs)
-    return { step: { do: 'remove', host: name, id, why: 'it did not catch up as a learner' }, notes }
+  if (votersIn(situation).length >= situation.masters) return remove('etcd has all its voters', false)
+  const isChecked = currentReport(host)?.keys !== undefined
+  if (isChecked && !hasMastersKeys(situation, host)) return remove("its keys differ from the masters'", false)
+  const { countedMs } = clockOf(situation, host)
+  const isUnreachable = !host.isReporting || !isReachedByLeader(situation, host)
+  if (countedMs >= Math.max(learnsWithinMs, situation.afterMs))
+    return remove('it did not catch up as a learner', true)
+  if (isUnreachable && countedMs >= startsWithinMs && successorsIn(situation).length > 0)
+    return remove('it does not answer as a learner, and another host is ready', true)
   // etcd would also promote a learner that has died after it caught up.
-  return { ...(state === 'learner' && serves && { step: { do: 'promote', host: name, id } }), notes }
+  return {
+    ...(state === 'learner' && serves && isChecked && { step: { do: 'promote', host: name, id } }),
+    notes,
+  }
 }
 
 /** What keeps a voter that does not serve in etcd. Empty if it can be removed. */
 type Verdict = { leave?: string; inMs?: number }
 
-/**
- * etcd may refuse a learner while a voter is silent, so all of them are removed first. That begins only when a host is
- * ready to join, because until then their return could still save the quorum.
- */
-function decideRemoval(situation: PoolSituation, down: readonly PoolHost[]): Healing {
-  const hasSuccessor = readySpares(situation).length > 0 || down.some(hasLostData)
-  const verdicts = down.map((host) => ({ host, ...verdictOn(situation, host, hasSuccessor) }))
-  const blocking = verdicts.find(({ leave, inMs }) => leave ?? inMs)
+/** A host that stands by has no data for a member either, as when its VM was reverted to its time as a spare. */
+function lostDataOf(host: PoolHost): string | undefined {
+  const { lostData, isStandingBy } = currentReport(host) ?? {}
+  return lostData ?? (isStandingBy ? 'it stands by as a spare' : undefined)
+}
+
+const hasLostData = (host: PoolHost): boolean => lostDataOf(host) !== undefined
+
+/** Earlier releases of etcd refuse a learner while any voter is silent, so there all of them have to go, or none. */
+function decideRemoval(situation: PoolSituation): Healing {
+  const verdicts = downIn(situation).map((host) => ({ host, ...verdictOn(situation, host) }))
+  const isDue = ({ leave, inMs }: Verdict): boolean => !leave && !inMs
+  const blocking = isLenient(situation) ? undefined : verdicts.find((verdict) => !isDue(verdict))
   const notes = verdicts.flatMap(({ host, ...verdict }) => {
-    const waits = blocking && !verdict.leave && !verdict.inMs
     const leave = `etcd accepts no new member while ${blocking?.host.name} is down`
-    return noteOf(situation, host, waits ? { leave } : verdict)
+    return noteOf(situation, host, blocking && isDue(verdict) ? { leave } : verdict)
   })
-  // One that lost its data comes last, because it counts as a successor only while it is a member.
-  const host = down.find((one) => !hasLostData(one)) ?? down[0]
+  // A member that lost its data can never save the quorum, so it goes first.
+  const due = verdicts.filter(isDue).map(({ host }) => host)
+  const host = due.find(hasLostData) ?? due[0]
   if (blocking || !host?.member) return { notes }
+  const record = withRemoval(situation, host, !situation.isDrilled)
   return {
     step: { do: 'remove', host: host.name, id: host.member.id, why: problemOf(host) },
-    record: {
-      ...situation.record,
-      ...(hasLostData(host) && { rejoining: host.name }),
-      removed: [...new Set([...(situation.record.removed ?? []), host.name])],
-    },
+    record: hasLostData(host) ? { ...record, rejoining: host.name } : record,
     notes,
   }
 }
 
-const hasLostData = (host: PoolHost): boolean => currentReport(host)?.lostData !== undefined
-
-function verdictOn(situation: PoolSituation, host: PoolHost, hasSuccessor: boolean): Verdict {
-  const { hosts, self, record, afterMs, isBooting } = situation
+function verdictOn(situation: PoolSituation, host: PoolHost): Verdict {
+  const { self, afterMs, isBooting } = situation
   const { brokenMs, countedMs } = clockOf(situation, host)
-  const voters = hosts.filter(isVoter)
-  const serving = voters.filter(({ member }) => member?.serves)
+  const serving = servingIn(situation)
+  const hold = whyHeld(situation)
+  if (hold) return { leave: hold }
   // A leader has a quorum, so its agent is wrong about some of the others.
-  if (serving.length < majority(voters.length))
+  if (serving.length < majority(votersIn(situation).length))
     return { leave: `the agent of ${self} reaches too few members` }
-  if (record.attempts >= mostAttempts) return { leave: exhausted }
+  const wait = countedMs < afterMs ? { inMs: afterMs - countedMs } : {}
+  // An administrator who has just added a member empties its folder before starting it.
+  if (hasLostData(host) && host.member?.isAwaited) return wait
   if (hasLostData(host)) return brokenMs < noticeMs ? { inMs: noticeMs - brokenMs } : {}
-  if (!hasSuccessor)
-    return { leave: spares(situation).length > 0 ? 'no spare is ready' : 'the cluster has no spare' }
-  if (isBooting) return { leave: `${self} has just started, so other hosts may still be starting` }
   // Only the leader's own connection may be broken.
   if (currentReport(host)?.reaches.includes(host.name)) return { leave: 'its own agent says that it serves' }
   for (const other of serving.filter(({ name }) => name !== self)) {
@@ -152,19 +212,44 @@ function verdictOn(situation: PoolSituation, host: PoolHost, hasSuccessor: boole
     if (!report) return { leave: `the agent of ${other.name} does not confirm that it is down` }
     if (report.reaches.includes(host.name)) return { leave: `${other.name} still reaches it` }
   }
-  const inMs = waitMs(record, afterMs) - countedMs
-  return inMs > 0 ? { inMs } : {}
+  const leave = whyNoSuccessor(situation)
+  if (leave) return { leave }
+  if (isBooting) return { leave: `${self} has just started, so other hosts may still be starting` }
+  return wait
+}
+
+/**
+ * Until a voter is removed, its return can still save the quorum. So each place that must be emptied before etcd
+ * accepts a learner needs a tested successor of its own. A voter beyond the declared number needs none.
+ */
+function whyNoSuccessor(situation: PoolSituation): string | undefined {
+  const unserved = situation.masters - servingIn(situation).length
+  const needed = isLenient(situation) ? Math.min(1, unserved) : unserved
+  const tested = successorsIn(situation).length
+  if (
+    tested + downIn(situation).filter((host) => hasLostData(host) && !isLenient(situation)).length >=
+    needed
+  )
+    return undefined
+  if (tested > 0)
+    return `this etcd accepts a new member only once ${needed} are replaced, and too few spares are ready`
+  return sparesIn(situation).length > 0 ? 'no spare is ready' : 'the cluster has no spare'
 }
 
 function problemOf(host: PoolHost): string {
-  const { lostData, unfit } = currentReport(host) ?? {}
-  if (unfit) return `its member of etcd does not serve, and ${unfit}`
-  return lostData ? `it lost its data (${lostData})` : 'its member of etcd does not serve'
+  const [lostData, unfit] = [lostDataOf(host), currentReport(host)?.unfit]
+  if (unfit) return `its etcd member does not serve, and ${unfit}`
+  return lostData ? `it lost its data (${lostData})` : 'its etcd member does not serve'
 }
 
 function noteOf(situation: PoolSituation, host: PoolHost, { leave, inMs }: Verdict): HealingNote[] {
   if (clockOf(situation, host).brokenMs < noticeMs) return []
-  const next = hasLostData(host) ? 'it will join again' : 'a spare will take its place'
+  const isSurplus = servingIn(situation).length >= situation.masters
+  const next = isSurplus
+    ? 'it will be removed'
+    : hasLostData(host)
+      ? 'it will join again'
+      : 'a spare will take its place'
   const text = `${problemOf(host)}; ${leave ? `it is left alone: ${leave}` : next}`
   return [{ host: host.name, text, ...(inMs !== undefined && { inMs }) }]
 }
@@ -174,24 +259,26 @@ const lacking = ({ self }: PoolSituation, why: string): HealingNote => ({
   text: `etcd lacks a member: ${why}`,
 })
 
-/** It never gives up, because a cluster that lacks a member is weaker than it would be without healing. */
+/** Any host that the leader reaches is better than a vacancy, even if another of its links is broken. */
 function decideVacancy(situation: PoolSituation): Healing {
-  const { record } = situation
-  const ready = readySpares(situation)
-  const rejoining = spares(situation).find(({ name }) => name === record.rejoining)
-  if (rejoining && !ready.includes(rejoining) && clockOf(situation, rejoining).countedMs < rejoinsWithinMs)
+  const ready = candidatesIn(situation).filter((host) => isReachedByLeader(situation, host))
+  const rejoining = sparesIn(situation).find(({ name }) => name === situation.record.rejoining)
+  if (rejoining && !successorsIn(situation).includes(rejoining) && isWorthWaitingFor(situation, rejoining))
     return { notes: [{ host: rejoining.name, text: 'it lost its data, and is about to join again' }] }
-  const rank = (host: PoolHost): number => (host.name === record.lastLearner ? 2 : host === rejoining ? 0 : 1)
-  const readyMs = (host: PoolHost): number => clockOf(situation, host).healthyMs
-  // Hosts that fail take turns, because each has been ready only since its attempt.
-  const [next] = ready.toSorted((one, other) => rank(one) - rank(other) || readyMs(other) - readyMs(one))
-  if (!next) return { notes: [lacking(situation, 'no spare is ready')] }
-  const inMs = record.attempts >= mostAttempts ? retryMs - readyMs(next) : 0
-  if (inMs > 0)
-    return { notes: [{ ...lacking(situation, `${exhausted}; ${next.name} will be tried`), inMs }] }
+  const [next] = rankSuccessors(situation, ready, (host) => readyMs(situation, host))
+  if (!next) return leaveAlone(situation, 'no spare is ready')
   return {
     step: { do: 'add-learner', host: next.name },
-    record: { ...record, attempts: record.attempts + 1, lastLearner: next.name },
+    record: withLearner(situation.record, next.name),
     notes: [{ host: next.name, text: 'it is becoming a master' }],
   }
+}
+
+/** A host that would be the first choice keeps its place while it stands by and its links are tested. */
+function isWorthWaitingFor(situation: PoolSituation, host: PoolHost): boolean {
+  const { countedMs, healthyMs } = clockOf(situation, host)
+  // It has no fingerprint while it checks its files.
+  const isAlike = host.report?.fingerprint === undefined || isLikeMasters(situation, host)
+  const isFirstChoice = isAlike && !situation.record.failures?.[host.name]
+  return isFirstChoice && countedMs < rejoinsWithinMs && healthyMs < noticeMs
 }

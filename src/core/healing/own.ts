@@ -1,5 +1,5 @@
 import { advanceClock, type Clock } from '../repair/clocks.ts'
-import type { Pool } from './pool.ts'
+import { foreignChangeIn, type Pool } from './pool.ts'
 
 /** What a master or spare knows about itself. */
 export interface OwnState {
@@ -8,8 +8,15 @@ export interface OwnState {
   hasManifests: boolean
   /** It keeps a complete set of manifests where kubelet does not run them. */
   hasSpareManifests: boolean
-  /** Its own etcd answers with a quorum, whatever cluster that belongs to. */
-  serves: boolean
+  /** Those two together make a complete set. Otherwise an administrator has moved a manifest away. */
+  hasEveryManifest: boolean
+  /** It stood by when it last followed the cluster, and has had no member since. */
+  wasSpare: boolean
+  /**
+   * Its own etcd. One that `serves` has a quorum in the cluster that this host follows. One that is `outdated` has data
+   * from before the recovery that founded that cluster.
+   */
+  etcd: 'silent' | 'answers' | 'serves' | 'outdated'
   /** Why it cannot take a new member. */
   unfit?: string | undefined
   /** What an operator is doing there. */
@@ -19,14 +26,19 @@ export interface OwnState {
 export type OwnStep = 'stand-by' | 'join-etcd' | 'start-control-plane'
 
 /** The member list is the only order that a host follows: a learner with its address makes it a master, and no member a spare. */
-export function decideOwn(own: OwnState, { hosts, doubt }: Pool): OwnStep | undefined {
-  const host = hosts.find(({ name }) => name === own.name)
-  if (!host || doubt || own.pause) return undefined
-  // A removed member never serves, so one that does belongs to another cluster than this list.
-  if (!host.member) return own.hasManifests && !own.serves ? 'stand-by' : undefined
+export function decideOwn(own: OwnState, pool: Pool): OwnStep | undefined {
+  const host = pool.hosts.find(({ name }) => name === own.name)
+  if (!host || pool.stranger || own.pause) return undefined
+  if (!host.member) return mayStandBy(own, pool) ? 'stand-by' : undefined
   if (!own.hasSpareManifests) return undefined
   if (host.member.state === 'unstarted') return own.hasManifests || own.unfit ? undefined : 'join-etcd'
-  return host.member.state === 'voter' && own.serves ? 'start-control-plane' : undefined
+  return host.member.state === 'voter' && own.etcd === 'serves' ? 'start-control-plane' : undefined
+}
+
+/** A removed member ends by itself, so one that still answers contradicts the list. An administrator's work stays as it is. */
+function mayStandBy(own: OwnState, pool: Pool): boolean {
+  if (!own.hasManifests || !own.hasEveryManifest || own.wasSpare) return false
+  return own.etcd === 'outdated' || (own.etcd === 'silent' && !foreignChangeIn(pool))
 }
 
 /** How long kubelet or one of its static pods has been broken, and how often kubelet was restarted for it. */

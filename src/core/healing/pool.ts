@@ -1,4 +1,9 @@
-import { advanceClock, type Clock, type Clocks, longestPauseMs } from '../repair/clocks.ts'
+/**
+ * What a connection to both of etcd's ports on another host finds. `refused` means that nothing listens there, or that a
+ * firewall rejects it.
+ */
+export const linkStates = ['open', 'refused', 'silent'] as const
+export type Link = (typeof linkStates)[number]
 
 /** What each master and spare writes to etcd about itself. */
 export interface HostReport {
@@ -10,10 +15,18 @@ export interface HostReport {
   lostData?: string | undefined
   /** Of its manifests and the files that they name. Equal on hosts that would run the same control plane. */
   fingerprint?: string | undefined
+  /** A fingerprint of only its CAs, service account keys and encryption keys. */
+  keys?: string | undefined
   /** Of those manifests. */
   kubernetesVersion?: string | undefined
+  /** The declared one, or that of its Node's label. */
+  zone?: string | undefined
   /** The hosts whose members answer it with a quorum. */
   reaches: string[]
+  /** It is a spare that has opened etcd's ports, so that the others can test their links to it. */
+  isListening?: boolean | undefined
+  /** Its links to the other masters and spares. */
+  links?: Record<string, Link> | undefined
   /** What an operator is doing there. */
   pause?: string | undefined
 }
@@ -22,6 +35,8 @@ export interface PoolMember {
   id: string
   /** `unstarted` is a learner that has never run. */
   state: 'voter' | 'learner' | 'unstarted'
+  /** Someone has added it as a voter, and it has never run. */
+  isAwaited?: boolean
   /** A voter answers with a quorum; a learner answers at all. */
   serves: boolean
 }
@@ -39,20 +54,28 @@ export interface PoolHost {
 /** What one agent has observed of the masters and spares, through a member that has a quorum. */
 export interface Pool {
   hosts: readonly PoolHost[]
-  /** Why the member list cannot be trusted, or an operator's change is unfinished. */
-  doubt?: string | undefined
+  /** How many masters are declared. */
+  masters: number
+  /** Describes a member that belongs to no master or spare. */
+  stranger?: string | undefined
+  /** Describes an etcd on one of the hosts that belongs to another cluster. */
+  rival?: string | undefined
   record: HealingRecord
 }
 
-/** What the leaders have tried. It contains no times, because clocks differ. */
+/** What the leaders have done. It contains no times, because clocks differ. */
 export interface HealingRecord {
-  /** How many learners were added since the masters were last healthy for a while. */
+  /** The IDs of the members that healing has set out to remove. Defined until etcd has all its voters again. */
+  swap?: string[] | undefined
+  /** The new members that have not lasted yet, by host: how often each has failed. */
+  failures?: Record<string, number> | undefined
+  /** The sum of those failures. Only agents of earlier releases read it. */
   attempts: number
-  /** The host that got the last of them. */
+  /** The host that got the last learner. */
   lastLearner?: string | undefined
   /** The host that lost its data, and is the first choice for the next learner. */
   rejoining?: string | undefined
-  /** The masters that were removed since then. */
+  /** The masters that were removed since all masters were last healthy for a while. */
   removed?: string[] | undefined
 }
 
@@ -60,65 +83,54 @@ export const emptyRecord: HealingRecord = { attempts: 0 }
 
 export const isVoter = ({ member }: PoolHost): boolean => member?.state === 'voter'
 
+export const votersIn = ({ hosts }: Pool): PoolHost[] => hosts.filter(isVoter)
+export const servingIn = (pool: Pool): PoolHost[] => votersIn(pool).filter(({ member }) => member?.serves)
+export const downIn = (pool: Pool): PoolHost[] => votersIn(pool).filter(({ member }) => !member?.serves)
+export const sparesIn = ({ hosts }: Pool): PoolHost[] => hosts.filter(({ member }) => !member)
+export const learnerIn = ({ hosts }: Pool): PoolHost | undefined =>
+  hosts.find((host) => host.member && !isVoter(host))
+
+export const namesOf = (hosts: readonly PoolHost[]): string[] => hosts.map(({ name }) => name)
+
 /** Undefined unless the report is recent. */
 export const currentReport = ({ report, isReporting }: PoolHost): HostReport | undefined =>
   isReporting ? report : undefined
 
-/** Why nothing may be healed now. */
-export function whyPaused({ hosts, doubt }: Pool): string | undefined {
-  if (doubt) return doubt
+/** Undefined unless `from` has tested it recently. */
+export const linkBetween = (from: PoolHost, to: PoolHost): Link | undefined =>
+  currentReport(from)?.links?.[to.name]
+
+/** A voter is down or healing has removed one, so the hosts test their links often and spares open etcd's ports. */
+export const needsSuccessor = (pool: Pool): boolean =>
+  downIn(pool).length > 0 || pool.record.swap !== undefined
+
+/** Why healing takes no step at all. */
+export function whyPaused({ hosts, stranger }: Pool): string | undefined {
   for (const host of hosts) {
     const pause = currentReport(host)?.pause
     if (pause) return `${pause} on ${host.name}`
   }
-  const voters = hosts.filter(isVoter)
-  const versions = new Set(voters.flatMap((host) => currentReport(host)?.kubernetesVersion ?? []))
-  if (versions.size > 1) return `the masters have the versions ${[...versions].sort().join(' and ')}`
-  // An empty or outdated cluster would look like this.
-  return voters.length < 2 ? 'etcd has only one voter' : undefined
+  return stranger
 }
 
-/** Why a host without a member cannot become a master now. */
-export function whyNoSpare({ hosts, record }: Pool, host: PoolHost): string | undefined {
-  const report = currentReport(host)
-  if (!report) return 'it does not report'
-  if (report.unfit) return report.unfit
-  if (!report.isStandingBy) return 'it is not prepared'
-  const voters = hosts.filter(isVoter)
-  const version = voters.map((one) => currentReport(one)?.kubernetesVersion).find(Boolean)
-  if (report.kubernetesVersion !== version)
-    return `it has Kubernetes ${report.kubernetesVersion}, and the masters have ${version}. Run \`holdfast update cluster\``
-  // A former master may have edits of its own, and it is better than a vacancy.
-  if (host.name === record.rejoining || record.removed?.includes(host.name)) return undefined
-  if (report.fingerprint && voters.some((one) => one.report?.fingerprint === report.fingerprint))
-    return undefined
-  return "its manifests or files differ from every master's. Run `holdfast update cluster`"
+/** Describes a change of the members that healing did not begin. An administrator may be halfway through it. */
+export function foreignChangeIn(pool: Pool): string | undefined {
+  const { record, masters } = pool
+  if (record.swap) return undefined
+  const learner = learnerIn(pool)
+  if (learner && learner.name !== record.lastLearner)
+    return `healing did not add the learner on ${learner.name}`
+  const voters = votersIn(pool).length
+  return voters < masters ? `etcd has ${voters} of ${masters} voters, and healing removed none` : undefined
 }
-
-/** How long a voter may serve nothing. Each new member that did not last doubles it. */
-export const waitMs = ({ attempts }: HealingRecord, afterMs: number): number => afterMs * 2 ** attempts
-
-/** An operator may have just started the member when a pause ends. */
-const graceMs = 60_000
 
 /**
- * The leader's clocks after another observation. They count how long a voter has not served, a learner has not voted,
- * and a spare has not been ready.
- * `isHeld` stops the waits. They do not begin again, or frequent commands would prevent every swap.
+ * Why healing begins nothing new: the cluster is not as it was left, or the evidence disagrees. Healing still finishes
+ * what it has begun, because half a swap is worse than none.
  */
-export function advancePool(
-  clocks: Clocks,
-  pool: Pool,
-  { elapsedMs, afterMs, isHeld }: { elapsedMs: number; afterMs: number; isHeld: boolean },
-): Clocks {
-  const mostHeldMs = Math.max(0, waitMs(pool.record, afterMs) - graceMs)
-  const advance = (host: PoolHost): Clock => {
-    const { name, member } = host
-    const isBroken = member ? !isVoter(host) || !member.serves : whyNoSpare(pool, host) !== undefined
-    const known = elapsedMs > longestPauseMs ? undefined : clocks.get(name)
-    const clock = advanceClock(known, isBroken, `${member?.id} ${isVoter(host)}`, elapsedMs)
-    const heldMs = Math.min(clock.countedMs, known?.countedMs ?? 0, isVoter(host) ? mostHeldMs : Infinity)
-    return isHeld ? { ...clock, countedMs: heldMs } : clock
-  }
-  return new Map(pool.hosts.map((host) => [host.name, advance(host)]))
+export function whyHeld(pool: Pool): string | undefined {
+  const voters = votersIn(pool)
+  const versions = new Set(voters.flatMap((host) => currentReport(host)?.kubernetesVersion ?? []))
+  if (versions.size > 1) return `the masters have the versions ${[...versions].sort().join(' and ')}`
+  return pool.rival ?? foreignChangeIn(pool) ?? (voters.length < 2 ? 'etcd has only one voter' : undefined)
 }

@@ -24,7 +24,9 @@ export interface PowerHost {
   hasControl: boolean
   /** `silent`: Kubernetes no longer hears from its kubelet. A node that reports need not be ready. */
   node: 'reporting' | 'silent' | 'missing'
-  /** Its kubelet answers the leader directly. */
+  /** Changes with each boot that its Node reports, and with its declared controller. */
+  boot: string
+  /** Its kubelet answers the leader directly. Only asked if its node is silent, or its controller says "off". */
   answers: boolean
   isCordoned: boolean
   /** Who added the out-of-service taint. */
@@ -58,19 +60,26 @@ export const isSilent = (
   { name, node, answers }: PowerHost,
 ): boolean => node !== 'reporting' && !answers && ![self, ...reached, ...serving].includes(name)
 
-/** Nodes that do not vote, without those that are known to be off. */
-export const workersIn = ({ leadership, hosts, record }: PowerObservation): PowerHost[] =>
-  hosts.filter(
-    ({ name, node }) =>
-      node !== 'missing' && !leadership.voters.includes(name) && record.get(name)?.phase !== 'off',
-  )
+/** A spare is no worker here: it may take no pods, and stands beside the masters. */
+const allWorkersIn = ({ leadership: { voters, spares }, hosts }: PowerObservation): PowerHost[] =>
+  hosts.filter(({ name, node }) => node !== 'missing' && !voters.includes(name) && !spares.includes(name))
 
-/** More than two thirds of the workers, and at least two, seldom hang at once. */
-export function whySharedCause(observation: PowerObservation): string | undefined {
+/** Without those that are known to be off. */
+export const workersIn = (observation: PowerObservation): PowerHost[] =>
+  allWorkersIn(observation).filter(({ name }) => observation.record.get(name)?.phase !== 'off')
+
+/**
+ * A worker that is only cut off still runs its pods. More than two thirds of the workers, and at least two, seldom hang
+ * at once. Only a cluster's single worker is restarted although its pods have nowhere to go.
+ */
+export function whyWorkersStayOn(observation: PowerObservation): string | undefined {
   const workers = workersIn(observation)
   const down = workers.filter(({ node }) => node === 'silent').length
-  if (down < 2 || 3 * down <= 2 * workers.length) return undefined
-  return `${down} of ${workers.length} workers are down at once, so the network or the API is the likely cause`
+  if (down >= 2 && 3 * down > 2 * workers.length)
+    return `${down} of ${workers.length} workers are down at once, so the network or the API is the likely cause`
+  const all = allWorkersIn(observation)
+  const hasRoom = all.some(({ node, isCordoned }) => node === 'reporting' && !isCordoned)
+  return all.length < 2 || hasRoom ? undefined : 'no other worker could take its pods'
 }
 
 /**
@@ -86,8 +95,8 @@ export function advanceWatch(
 ): PowerWatch {
   const { leadership, hosts, record } = observation
   const known = elapsedMs > longestPauseMs ? undefined : before
-  const isCounting = leadership.pause === undefined && !leadership.isBooting
-  const isShared = whySharedCause(observation) !== undefined
+  const isCounting = leadership.pause === undefined && leadership.hold === undefined
+  const isShared = whyWorkersStayOn(observation) !== undefined
   const clocks = hosts
     .filter(({ hasControl }) => hasControl && isCounting)
     .map((host) => {

@@ -1,4 +1,5 @@
 import { hasQuorum } from '../quorum/majority.ts'
+import { type Confirmations, controllerNote, isCheckDue, isConfirmed } from './controllers.ts'
 import type { HealingNote } from './leadership.ts'
 import {
   fenceTimeoutMs,
@@ -8,11 +9,12 @@ import {
   type PowerObservation,
   type PowerRecord,
   type PowerWatch,
-  whySharedCause,
+  whyWorkersStayOn,
   workersIn,
 } from './power-watch.ts'
 
 export interface PowerSituation extends PowerObservation, PowerWatch {
+  confirmed: Confirmations
   afterMs: number
   bootMs: number
 }
@@ -47,6 +49,8 @@ const mostRestarts = 3
 const mostRefusals = 6
 /** Each fence agent is a Python process on a master. */
 const callsAtOnce = 4
+/** Checks of hosts that work leave this many calls free for those that do not. */
+const reservedCalls = 2
 
 /** Decides which hosts are switched off, released and switched on. docs/reference/healing.md has the rules. */
 export function decidePower(situation: PowerSituation): PowerDecision {
@@ -58,6 +62,7 @@ export function decidePower(situation: PowerSituation): PowerDecision {
     // Each verdict sees the places that those before it have taken.
     const { do: action, entry, text, inMs } = verdictOn({ ...situation, record }, host)
     if (text) decision.notes.push({ host: host.name, text, ...(inMs !== undefined && { inMs }) })
+    else decision.notes.push(...controllerNote(host))
     if (action === 'ask') toAsk.push(host)
     if (action === 'switch-off' || action === 'switch-on') freeCalls -= 1
     if (!entry || (freeCalls < 0 && action?.startsWith('switch'))) continue
@@ -67,14 +72,20 @@ export function decidePower(situation: PowerSituation): PowerDecision {
     if (action) decision.steps.push({ do: action, host: host.name })
   }
   const ageMs = ({ reading }: PowerHost): number => reading?.ageMs ?? Number.MAX_SAFE_INTEGER
-  const asked = toAsk.sort((one, other) => ageMs(other) - ageMs(one)).slice(0, Math.max(0, freeCalls))
+  const oldest = (hosts: readonly PowerHost[], count: number): PowerHost[] =>
+    hosts.toSorted((one, other) => ageMs(other) - ageMs(one)).slice(0, Math.max(0, count))
+  const toCheck = situation.hosts.filter(
+    (host) => !situation.leadership.pause && isCheckDue(host) && !mayBeOff(record.get(host.name)),
+  )
+  const asked = [...oldest(toAsk, freeCalls), ...oldest(toCheck, freeCalls - toAsk.length - reservedCalls)]
   return {
     ...decision,
     steps: [...decision.steps, ...asked.map(({ name }) => ({ do: 'ask' as const, host: name }))],
   }
 }
 
-const mayBeOff = (entry: PowerEntry | undefined): boolean =>
+/** Holdfast has ordered it off, and has not seen it on since. */
+export const mayBeOff = (entry: PowerEntry | undefined): boolean =>
   entry?.phase === 'stopping' || entry?.phase === 'starting'
 
 const silentMs = ({ clocks }: PowerSituation, { name }: PowerHost): number => clocks.get(name)?.countedMs ?? 0
@@ -128,16 +139,19 @@ function onSilentNode(situation: PowerSituation, host: PowerHost): Verdict {
       text: `its node is down, but its ${host.answers ? 'kubelet' : 'etcd'} answers, so it is not switched off`,
     }
   if (leadership.pause) return { text: `its power control is paused: ${leadership.pause}` }
-  if (leadership.isBooting)
-    return { text: "its power control waits, because the leader's host has only just started" }
+  if (leadership.hold) return { text: `its power control waits, because ${leadership.hold}` }
   const whileOn = switchOff(situation, host)
   const meanwhile = whileOn.do ? { text: 'its controller is being asked' } : whileOn
   if (silentMs(situation, host) < afterMs) return meanwhile
   const off = { phase: 'off', restarts: record.get(host.name)?.restarts ?? 0 } as const
-  return withState(host, meanwhile, (state) =>
-    state === 'on'
-      ? whileOn
-      : { do: 'release', entry: off, text: 'it is off; its pods and volumes are released' },
+  const whileOff: Verdict = isConfirmed(situation.confirmed, host)
+    ? { do: 'release', entry: off, text: 'it is off; its pods and volumes are released' }
+    : {
+        text: 'its controller says "off", but has not said "on" since the host booted, so it may belong to another machine. If you know that the host is off, add the out-of-service taint yourself',
+      }
+  const isDisbelieved = !whileOff.do && host.reading?.state === 'off'
+  return withState(host, isDisbelieved ? whileOff : meanwhile, (state) =>
+    state === 'on' ? whileOn : whileOff,
   )
 }
 
@@ -171,10 +185,11 @@ function switchOff(situation: PowerSituation, host: PowerHost): Verdict {
 }
 
 function whyNotOff(situation: PowerSituation, { name, isCordoned, taint }: PowerHost): string | undefined {
-  const { voters, serving } = situation.leadership
+  const { voters, serving, hold } = situation.leadership
+  if (hold) return hold
   if (isCordoned || taint === 'foreign')
     return 'it is cordoned, stopped or out of service, so someone may be working on it'
-  if (!voters.includes(name)) return whySharedCause(situation)
+  if (!voters.includes(name)) return whyWorkersStayOn(situation)
   return hasQuorum(voters.length, serving.length) ? undefined : 'the other masters have no quorum'
 }
 

@@ -72,3 +72,6 @@ export const unusedMember = (): MemberRecord => ({ state: 'unused', epoch: 0 })
  * that a restored cluster will use, however often the same backup is restored.
  */
 export const revisionsPerGeneration = 1_000_000_000
+
+/** On existing hosts, every rebuild bumps the revision, so the generation can be derived from it. */
+export const generationOf = (revision: number): number => Math.floor(revision / revisionsPerGeneration) + 1

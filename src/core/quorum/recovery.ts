@@ -26,6 +26,8 @@ export interface Left<C extends Copy> {
   copies: readonly C[]
   /** Machines whose members are still stopped since an interrupted recovery. */
   stopped?: readonly string[]
+  /** On hosts that heal: the latest generation that an agent has followed. */
+  followed?: number
 }
 
 export type Recovery<C extends Copy> =
@@ -62,6 +64,14 @@ export function decideRecovery<C extends Copy>(left: Left<C>, chosen?: string): 
     const what = chosen === undefined ? 'no data and no backup' : `nothing of it in ${chosen}`
     return { do: 'stop', reason: `etcd ${etcd} has lost its quorum, and there is ${what}` }
   }
+  // etcd's guide raises the revision of a restored snapshot as a recovery does, although its data may be much older.
+  const { followed = Number.POSITIVE_INFINITY } = left
+  const known = copies.find(({ generation }) => generation <= followed)
+  if (chosen === undefined && stopped.length === 0 && known && known !== from)
+    return {
+      do: 'stop',
+      reason: `etcd ${etcd} has lost its quorum, and the data in ${from.where} seems to be restored by hand. Choose it, or the cluster's own data in ${known.where}, with --from`,
+    }
   // Data of an abandoned generation may be all that is left, but it must never meet members of a later one.
   const generation = Math.max(genesis.generation, ...copies.map((copy) => copy.generation)) + 1
   return { do: 'rebuild', from, generation, reason: `etcd ${etcd} has lost its quorum: ${count}` }

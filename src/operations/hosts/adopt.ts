@@ -79,9 +79,9 @@ export async function adoptCluster(
   if (destination) await store.put(keys.backupDestination(cluster), destination)
   const hosts = logins.map((login): HostSpec => {
     // The masters know best, because another operator may have changed it.
-    const power = (recorded?.spec.hosts ?? former).find(({ name }) => name === login.name)?.power
-    const { power: _, ...rest } = login
-    return power ? { ...rest, power } : rest
+    const { zone, power } = (recorded?.spec.hosts ?? former).find(({ name }) => name === login.name) ?? {}
+    const { zone: _zone, power: _power, ...rest } = login
+    return { ...rest, ...(zone && { zone }), ...(power && { power }) }
   })
   await store.put(keys.clusterSpec(cluster), writeCluster(declarationOf(cluster, observed, hosts)))
   return { cluster, observed }

@@ -53,7 +53,7 @@ export async function refuseIfNeedless(
   if (etcds.some(({ decision }) => decision.do === 'stop')) {
     throw new HoldfastError('nothing-left', `${cluster} cannot be recovered: ${reasons}`, {
       remedy:
-        'Attach a volume of one of its masters again, or restore a backup with `holdfast etcd restore`.',
+        'Name another copy with --from, attach a volume of one of its masters again, or restore a backup with `holdfast etcd restore`.',
     })
   }
   refuseRivals(survey)

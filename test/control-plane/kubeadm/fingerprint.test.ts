@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
 import type { Host } from '../../../src/base/exec/host.ts'
 import { localHost } from '../../../src/base/exec/local.ts'
-import { controlPlaneFingerprint } from '../../../src/control-plane/kubeadm/manifests/fingerprint.ts'
+import { fingerprintsOf } from '../../../src/control-plane/kubeadm/manifests/fingerprint.ts'
 import { manifestsFor } from '../../../src/control-plane/kubeadm/manifests/new-manifests.ts'
 import type { Manifests } from '../../../src/control-plane/kubeadm/manifests/static-pod.ts'
 import { podWith, pristine } from './seen.ts'
@@ -41,8 +41,10 @@ function hostWith(own: Files): Host {
   }
 }
 
-const fingerprint = (manifests: Manifests, changes: Files = {}): Promise<string> =>
-  controlPlaneFingerprint(hostWith({ ...files, ...changes }), manifests)
+const fingerprints = (manifests: Manifests, changes: Files = {}) =>
+  fingerprintsOf(hostWith({ ...files, ...changes }), manifests)
+const fingerprint = async (manifests: Manifests, changes: Files = {}) =>
+  (await fingerprints(manifests, changes)).fingerprint
 
 const original = fingerprint(pods)
 
@@ -81,4 +83,20 @@ test.each<[string, Manifests, Files?]>([
   ['a missing key of the CA', pods, { [`${pki}/ca.key`]: undefined }],
 ])('it changes with %s', async (_, manifests, changes) => {
   expect(await fingerprint(manifests, changes)).not.toBe(await original)
+})
+
+test('keys have a fingerprint of their own, which other files and flags do not change', async () => {
+  const encrypting = {
+    ...pristine,
+    ...podWith('kube-apiserver', { 'encryption-provider-config': '/srv/audit/secrets.yaml' }, '/srv/audit'),
+  }
+  const secrets = { '/srv/audit/secrets.yaml': 'the key for Secrets' }
+  const keysWith = async (changes: Files) => (await fingerprints(encrypting, { ...secrets, ...changes })).keys
+
+  const keys = await keysWith({})
+
+  expect(await keysWith({ '/srv/audit/policy.yaml': 'level: None' })).toBe(keys)
+  expect(await keysWith({ [`${pki}/sa.key`]: 'a revoked key' })).not.toBe(keys)
+  expect(await keysWith({ [`${pki}/ca.key`]: 'another CA' })).not.toBe(keys)
+  expect(await keysWith({ '/srv/audit/secrets.yaml': 'an older key' })).not.toBe(keys)
 })

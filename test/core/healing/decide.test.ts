@@ -1,26 +1,11 @@
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { decideOwn } from '../../../src/core/healing/own.ts'
 import { emptyRecord, type PoolMember } from '../../../src/core/healing/pool.ts'
+import { storiesIn } from '../../control-plane/kubeadm/healing/story.ts'
 import { playRestarts } from './restarts.ts'
-import { play } from './story.ts'
 
-/** Each file describes its format. */
-const casesIn = (file: string) =>
-  readFileSync(join(import.meta.dirname, 'testdata', file), 'utf8')
-    .split(/^= /m)
-    .slice(1)
-    .map((text) => {
-      const [title = '', ...lines] = text.trim().split('\n')
-      return { title, lines }
-    })
-
-describe('masters and spares', () => {
-  test.each(casesIn('swaps.txt'))('$title', ({ lines }) => {
-    expect(play(lines)).toEqual(lines)
-  })
-})
+const casesIn = (file: string) => storiesIn(join(import.meta.dirname, 'testdata', file))
 
 describe('kubelet', () => {
   test.each(casesIn('restarts.txt'))('$title', ({ lines }) => {
@@ -36,13 +21,25 @@ function ownStep(line: string): string {
     name: 'a',
     hasManifests: has('manifests'),
     hasSpareManifests: has('spare-manifests'),
-    serves: has('serves'),
+    hasEveryManifest: !has('incomplete'),
+    wasSpare: has('was-spare'),
+    etcd: (['serves', 'answers', 'outdated'] as const).find(has) ?? 'silent',
     unfit: has('unfit') ? 'its disk is not mounted' : undefined,
     pause: has('paused') ? 'kubeadm is running' : undefined,
   }
-  const member = state === 'none' ? undefined : ({ id: '1', state, serves: own.serves } as PoolMember)
-  const hosts = [{ name: state === 'unlisted' ? 'b' : 'a', member, isReporting: true }]
-  const step = decideOwn(own, { hosts, record: emptyRecord, doubt: has('doubt') ? 'outdated' : undefined })
+  const member = state === 'none' ? undefined : ({ id: '1', state, serves: has('serves') } as PoolMember)
+  const voters = [...(has('vacancy') ? 'xy' : 'xyz')].map((name) => ({
+    name,
+    member: { id: name, state: 'voter' },
+  }))
+  const hosts = [{ name: state === 'unlisted' ? 'b' : 'a', member, isReporting: true }, ...voters]
+  const record = has('swap') ? { ...emptyRecord, swap: [] } : emptyRecord
+  const step = decideOwn(own, {
+    hosts,
+    masters: 3,
+    record,
+    stranger: has('stranger') ? 'a stranger' : undefined,
+  })
   return `${situation} -> ${step ?? 'nothing'}`
 }
 

@@ -1,6 +1,6 @@
 import { decideRestart, type Restarts } from '../../../src/core/healing/own.ts'
 import { durationMs } from '../../../src/spec/repair.ts'
-import { inWords } from './story.ts'
+import { inWords } from '../../control-plane/kubeadm/healing/story.ts'
 
 const elapsedMs = 5_000
 

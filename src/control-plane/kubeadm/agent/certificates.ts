@@ -12,8 +12,7 @@ import { inKubernetes, kubeadmFile, originalFolder, rotationFile } from '../path
 import { replaceText, textOf } from './files.ts'
 import { keepCrossSigned } from './key-history.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
-import { readSpareManifests } from './spare.ts'
-import { ownManifests, restartApiserver, signal } from './static-pods.ts'
+import { keptManifests, restartApiserver, signal } from './static-pods.ts'
 
 const pki = inKubernetes('pki')
 const draft = `${pki}/.holdfast`
@@ -78,7 +77,7 @@ export const lifetimeMs = ({ certificate, expiresMs }: MasterCertificate): numbe
   expiresMs - Date.parse(certificate.validFrom)
 
 function ownControlPlane(): { pods: Manifests; version: string } {
-  const pods = { ...readSpareManifests(), ...ownManifests() }
+  const pods = keptManifests()
   const version = versionIn(pods)
   if (!version) throw new Error('this host has no manifest of an apiserver')
   return { pods, version }

@@ -5,13 +5,12 @@ import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { readIfThere, writeDurably } from '../../../agent/files.ts'
 import { messageOf } from '../../../base/errors.ts'
 import { freeBytes, makeFolder } from '../../../base/system/files.ts'
-import { revisionsPerGeneration } from '../../../core/quorum/records.ts'
 import { type EtcdClient, etcdClient } from '../../../kube/etcd/client.ts'
 import { flagIn, imageIn } from '../manifests/static-pod.ts'
 import { inKubernetes } from '../paths.ts'
 import { uuidOf } from '../rotation/history.ts'
 import { ownKeyHistory } from './key-history.ts'
-import { ownManifests, processOf } from './static-pods.ts'
+import { keptManifests, ownManifests, processOf } from './static-pods.ts'
 
 export const ownUrl = (): string =>
   flagIn(ownManifests(), 'etcd', 'advertise-client-urls')?.split(',')[0] ?? ''
@@ -34,9 +33,6 @@ export const ownKeys: Pick<EtcdClient, 'get' | 'putIfRevision'> = {
 /** Stays the same for as long as the cluster exists. */
 export const clusterUuid = (): string => uuidOf(ownKeyHistory(), readFileSync(inKubernetes('pki/ca.crt')))
 
-/** Every rebuild bumps the revision, so the generation can be derived from it. */
-export const generationOf = (revision: number): number => Math.floor(revision / revisionsPerGeneration) + 1
-
 const imageFile = `${etcdToolsFolder}/image`
 
 /**
@@ -44,7 +40,7 @@ const imageFile = `${etcdToolsFolder}/image`
  * when no member runs.
  */
 export async function copyEtcdTools(): Promise<void> {
-  const image = imageIn(ownManifests(), 'etcd')
+  const image = imageIn(keptManifests(), 'etcd')
   const copied = await readIfThere(imageFile)
   if (copied === image && existsSync(`${etcdToolsFolder}/etcdctl`)) return
   const pid = processOf('etcd')

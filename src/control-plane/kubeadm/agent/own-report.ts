@@ -1,32 +1,35 @@
-import { existsSync } from 'node:fs'
+import { constants, existsSync } from 'node:fs'
+import { open, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { messageOf } from '../../../base/errors.ts'
+import { ownApi } from '../../../agent/node/own-api.ts'
+import { isErrno, messageOf } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
-import type { OwnState } from '../../../core/healing/own.ts'
-import type { HostReport } from '../../../core/healing/pool.ts'
-import { controlPlaneFingerprint } from '../manifests/fingerprint.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import type { Node } from '../../../kube/api/objects.ts'
+import { fingerprintsOf } from '../manifests/fingerprint.ts'
 import { dataFolderIn, imagesIn, type Manifests, versionIn } from '../manifests/static-pod.ts'
+import { nodePath } from '../observe/nodes.ts'
+import { inKubernetes } from '../paths.ts'
 import { lackingMbFor } from './etcd.ts'
+import type { HealingHost } from './healing-host.ts'
 import { provideImages } from './kubeadm.ts'
 import { kubeletProblem } from './kubelet-restarts.ts'
-import { type MemberMemory, ownPause, remember, whyDataLost, whyUnmounted } from './own-state.ts'
-import { generationIn, type Probe } from './pool.ts'
-import { readSpareManifests } from './spare.ts'
-import { ownManifests } from './static-pods.ts'
+import { ownPause, readMemory, whyDataLost, whyUnmounted } from './own-state.ts'
+import { ownManifests, readSpareManifests } from './static-pods.ts'
 
 const inspectEveryMs = 30_000
 
 /** The findings that take several processes, so they are not repeated for each report. */
 interface Inspection {
   fingerprint?: string
+  keys?: string
   kubernetesVersion?: string | undefined
   lacks?: string | undefined
 }
 
 async function inspect(manifests: Manifests, isSpare: boolean): Promise<Inspection> {
-  const fingerprint = await controlPlaneFingerprint(localHost(), manifests)
   return {
-    fingerprint,
+    ...(await fingerprintsOf(localHost(), manifests)),
     kubernetesVersion: versionIn(manifests),
     lacks: isSpare ? await whyLacking(manifests) : undefined,
   }
@@ -63,52 +66,78 @@ function inspector(): (manifests: Manifests, isSpare: boolean) => Inspection {
   }
 }
 
-/** A learner gets a snapshot, and then makes its database from it. */
-async function whyNoRoom(manifests: Manifests, probes: readonly Probe[]): Promise<string | undefined> {
-  const folder = dataFolderIn(manifests)
-  let existing = folder
-  while (!existsSync(existing)) existing = dirname(existing)
-  const sizeBytes = Math.max(...probes.map(({ status }) => status?.dbSizeBytes ?? 0))
-  const lackingMb = await lackingMbFor(existing, 2 * sizeBytes)
-  return lackingMb > 0 ? `the disk of ${folder} lacks ${lackingMb} MB` : undefined
+/** etcd's folder, or the one that it will be created in. */
+function existingFolder(manifests: Manifests): string {
+  let folder = dataFolderIn(manifests)
+  while (!existsSync(folder)) folder = dirname(folder)
+  return folder
 }
 
-/** @param generation the latest that any master or spare has */
-type OwnReporter = (
-  probes: readonly Probe[],
-  memory: MemberMemory | undefined,
-  generation: number | undefined,
-) => Promise<OwnState & HostReport>
+/** A learner gets a snapshot, and then makes its database from it. */
+async function whyNoRoom(manifests: Manifests, sizeBytes: number): Promise<string | undefined> {
+  const lackingMb = await lackingMbFor(existingFolder(manifests), 2 * sizeBytes)
+  return lackingMb > 0 ? `the disk of ${dataFolderIn(manifests)} lacks ${lackingMb} MB` : undefined
+}
 
-/** Describes this master or spare, for its own decision and for the leader's. */
-export function ownReporter(name: string): OwnReporter {
+/** Linux's O_TMPFILE. kubeadm wants etcd's folder empty, and a file without a name is never left behind. */
+const unnamed = 0o20000000 | constants.O_DIRECTORY | constants.O_WRONLY
+
+/** A disk that is read-only, or that fails, still reports free space. @throws Error */
+export async function testDisk(): Promise<void> {
+  const folder = existingFolder(readSpareManifests() ?? {})
+  const file = await open(folder, unnamed, 0o600).catch(async (error: unknown) => {
+    if (!isErrno(error, 'ENOTSUP', 'EISDIR')) throw error
+    const named = await open(`${folder}/.holdfast-test`, 'w', 0o600)
+    await rm(`${folder}/.holdfast-test`)
+    return named
+  })
+  await file
+    .write(Buffer.alloc(4096))
+    .then(() => file.sync())
+    .finally(() => file.close())
+}
+
+/** Describes this master or spare, for its own decision and for the leader's. @param zone the declared one */
+export function ownReporter(name: string, zone: string | undefined): HealingHost['describe'] {
   const inspected = inspector()
-  return async (probes, memory, generation = 0) => {
-    const [running, spare] = [ownManifests(), readSpareManifests()]
+  const labelled = zoneReader(name)
+  return async ({ state, sizeBytes }) => {
+    const [running, spare, memory] = [ownManifests(), readSpareManifests(), await readMemory()]
     const manifests = { ...spare, ...running }
     const hasManifests = Object.keys(running).length > 0
     const isStandingBy = spare !== undefined && !hasManifests
-    const own = probes.find((one) => one.name === name)
-    // Masters that a recovery has left out may still have a quorum among themselves, and load balancers would use them.
-    const serves = own?.members !== undefined && generationIn(own) >= generation
-    const unmounted = serves ? undefined : whyUnmounted(memory)
-    if (serves || (isStandingBy && !unmounted))
-      await remember(manifests, Math.max(memory?.generation ?? 0, generation))
-    const { fingerprint, kubernetesVersion, lacks } = inspected(manifests, isStandingBy)
+    const unmounted = state === 'serves' ? undefined : whyUnmounted(memory)
+    const { lacks, ...digests } = inspected(manifests, isStandingBy)
     // Without a memory of its disk, a missing mount would look like lost data.
-    const mayHaveLost = memory && !unmounted && running.etcd && !own?.status
+    const mayHaveLost = memory && !unmounted && running.etcd && state === 'silent'
     return {
-      name,
       hasManifests,
       hasSpareManifests: spare !== undefined,
+      hasEveryManifest: masterManifests.every((component) => manifests[component]),
+      isMounted: !unmounted,
       isStandingBy,
-      serves,
-      unfit: unmounted ?? (isStandingBy ? (lacks ?? (await whyNoRoom(manifests, probes))) : undefined),
+      unfit: unmounted ?? (isStandingBy ? (lacks ?? (await whyNoRoom(manifests, sizeBytes))) : undefined),
       lostData: mayHaveLost ? await whyDataLost(name, manifests) : undefined,
-      fingerprint,
-      kubernetesVersion,
-      reaches: probes.flatMap((one) => (one.members ? one.name : [])),
+      ...digests,
+      zone: zone ?? labelled(),
       pause: await ownPause(),
     }
+  }
+}
+
+/** Returns the zone in the Node's label as it was last read. */
+function zoneReader(name: string): () => string | undefined {
+  let last: { zone?: string | undefined; atMs: number } = { atMs: Number.NEGATIVE_INFINITY }
+  const read = async (): Promise<void> => {
+    const node = await (await ownApi(inKubernetes('kubelet.conf'))()).get<Node>(nodePath(name))
+    last.zone = node.metadata?.labels?.['topology.kubernetes.io/zone']
+  }
+  return () => {
+    if (performance.now() - last.atMs > inspectEveryMs) {
+      last = { ...last, atMs: performance.now() }
+      // The API may be down, and a host does not move meanwhile.
+      void read().catch(() => {})
+    }
+    return last.zone
   }
 }

@@ -6,7 +6,8 @@ import { readIfThere, writeIfChanged } from '../../../agent/files.ts'
 import { stoppedFolder } from '../../../base/constants.ts'
 import { isErrno, succeeds } from '../../../base/errors.ts'
 import { type Format, jsonFormat } from '../../../base/format.ts'
-import { number, object, string } from '../../../base/shape.ts'
+import { boolean, number, object, optional, string } from '../../../base/shape.ts'
+import type { ClusterMemory } from '../../../core/healing/cluster.ts'
 import { dataFolderIn, flagIn, type Manifests } from '../manifests/static-pod.ts'
 import * as paths from '../paths.ts'
 import { isActive, manifestPath, processOf } from './static-pods.ts'
@@ -51,15 +52,18 @@ export function uptimeMs(): number {
 }
 
 /** What a host remembers from the time when it worked. */
-export interface MemberMemory {
-  /** The latest generation of etcd that it has seen. */
-  generation: number
+export interface MemberMemory extends ClusterMemory {
   /** Of the file system with etcd's data. */
   mountPoint: string
 }
 
 export const memberMemoryFormat: Format<MemberMemory> = jsonFormat(
-  object<MemberMemory>({ generation: number, mountPoint: string }),
+  object<MemberMemory>({
+    generation: number,
+    clusterId: optional(string),
+    isSpare: optional(boolean),
+    mountPoint: string,
+  }),
 )
 
 export async function readMemory(): Promise<MemberMemory | undefined> {
@@ -76,12 +80,18 @@ const mountPoints = (): string[] =>
       path.replaceAll(/\\(\d{3})/g, (_, code: string) => String.fromCharCode(Number.parseInt(code, 8))),
     )
 
-export async function remember(manifests: Manifests, generation: number): Promise<void> {
+async function mountPointOf(manifests: Manifests): Promise<string> {
   const folder = await realpath(dataFolderIn(manifests)).catch(() => dataFolderIn(manifests))
   const [mountPoint = '/'] = mountPoints()
     .filter((path) => paths.isWithin(folder, path))
     .sort((one, other) => other.length - one.length)
-  await writeIfChanged(paths.memberFile, memberMemoryFormat.write({ generation, mountPoint }))
+  return mountPoint
+}
+
+/** Nothing is remembered until the disk is known. @param manifests only if their data folder is on the right disk now */
+export async function remember(memory: ClusterMemory, manifests?: Manifests): Promise<void> {
+  const mountPoint = manifests ? await mountPointOf(manifests) : (await readMemory())?.mountPoint
+  if (mountPoint) await writeIfChanged(paths.memberFile, memberMemoryFormat.write({ ...memory, mountPoint }))
 }
 
 /** A disk that is missing is not lost data, and a new member must not fill the disk beneath it. */

@@ -1,8 +1,11 @@
-import { setTimeout as sleep } from 'node:timers/promises'
-import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
-import { ports } from '../../../base/constants.ts'
-import { type Format, jsonFormat } from '../../../base/format.ts'
-import { boolean, listOf, number, object, optional, string } from '../../../base/shape.ts'
+import {
+  belongsTo,
+  type ClusterMemory,
+  chooseCluster,
+  type RunningEtcd,
+  type ServingCluster,
+} from '../../../core/healing/cluster.ts'
+import type { OwnState } from '../../../core/healing/own.ts'
 import {
   emptyRecord,
   type HealingRecord,
@@ -11,49 +14,30 @@ import {
   type PoolHost,
   type PoolMember,
 } from '../../../core/healing/pool.ts'
-import { type EtcdClient, type EtcdMember, type EtcdStatus, etcdClient } from '../../../kube/etcd/client.ts'
+import { generationOf } from '../../../core/quorum/records.ts'
+import type { EtcdClient, EtcdMember, EtcdStatus } from '../../../kube/etcd/client.ts'
 import { peerUrl } from '../manifests/new-manifests.ts'
-import { memberFile } from '../paths.ts'
 import type { PoolAddress } from '../settings.ts'
-import { generationOf } from './etcd.ts'
+import {
+  healingFolder,
+  healingRecordFormat,
+  hostReportFormat,
+  recordKey,
+  recoveryKey,
+  recoveryRecordFormat,
+  reportKey,
+} from './healing-records.ts'
 
-/** How masters and spares see each other: through etcd's member list, and through keys that no user of the API can reach. */
+/** How masters and spares see each other: through etcd's member list, and through their reports. */
 
-const folder = '/holdfast/healing/'
-const recordKey = `${folder}record`
-const reportKey = (host: string): string => `${folder}hosts/${host}`
-
-export const hostReportFormat: Format<HostReport> = jsonFormat(
-  object<HostReport>({
-    isStandingBy: boolean,
-    unfit: optional(string),
-    lostData: optional(string),
-    fingerprint: optional(string),
-    kubernetesVersion: optional(string),
-    reaches: listOf(string),
-    pause: optional(string),
-  }),
-)
-
-/** A record that came with a backup belongs to an earlier generation. */
-export const healingRecordFormat: Format<HealingRecord & { generation: number }> = jsonFormat(
-  object<HealingRecord & { generation: number }>({
-    generation: number,
-    attempts: number,
-    lastLearner: optional(string),
-    rejoining: optional(string),
-    removed: optional(listOf(string)),
-  }),
-)
-
-const timeoutMs = 3_000
-const silentTimeoutMs = 200
-/** A report is written at least this often, and counts as recent for four times as long. */
-const reportEveryMs = 5_000
+export type PoolEtcd = Pick<
+  EtcdClient,
+  'range' | 'put' | 'putIfRevision' | 'memberAdd' | 'memberRemove' | 'memberPromote' | 'moveLeader'
+>
 
 /** One host's etcd, whatever cluster it belongs to. */
 export interface Probe extends PoolAddress {
-  client: EtcdClient
+  client: PoolEtcd
   status?: EtcdStatus | undefined
   /** Its linearizable member list. Only a voter with a quorum has one. */
   members?: EtcdMember[] | undefined
@@ -62,126 +46,159 @@ export interface Probe extends PoolAddress {
 export interface ObservedPool extends Pool {
   members: readonly EtcdMember[]
   /** The member that was asked. */
-  client: EtcdClient
+  client: PoolEtcd
+  clusterId: string
   generation: number
+  ownEtcd: OwnState['etcd']
   /** @returns false if another agent has changed the record since this observation */
   store(record: HealingRecord): Promise<boolean>
+  report(report: HostReport): Promise<void>
 }
 
-export interface PoolObserver {
-  probe(): Promise<Probe[]>
-  /** @param leastGeneration the latest that this host has seen. @throws EtcdError */
-  observe(probes: readonly Probe[], leastGeneration: number): Promise<ObservedPool | undefined>
-  report(pool: ObservedPool, report: HostReport): Promise<void>
+/** `doubt` says why this host follows none of the clusters that have a quorum. */
+export type PoolObservation =
+  | { pool: ObservedPool; doubt?: undefined }
+  | { pool?: undefined; doubt: string | undefined }
+
+/** A report is written at least this often, and counts as recent for four times as long. */
+const reportEveryMs = 5_000
+
+interface ReadCluster extends ServingCluster {
+  members: EtcdMember[]
+  client: PoolEtcd
+  items: ReadonlyMap<string, { value: string; modRevision: number }>
+  record: HealingRecord
 }
 
-export function poolObserver(self: string, addresses: readonly PoolAddress[]): PoolObserver {
-  let clients = { cert: '', all: [] as Probe[] }
-  const silent = new Set<string>()
-  const changes = new Map<string, { modRevision: number; atMs: number }>()
+/** @returns one observation, which throws an EtcdError if a cluster stops answering meanwhile */
+export function poolObserver(
+  { self, masters }: { self: string; masters: number },
+  nowMs: () => number,
+): (probes: readonly Probe[], memory: ClusterMemory | undefined) => Promise<PoolObservation> {
+  const seen = new Map<
+    string,
+    { modRevision: number; value: string; atMs: number; report: HostReport | undefined }
+  >()
   let written = { text: '', atMs: 0 }
 
-  /** A renewed certificate gets new clients. */
-  async function connect(): Promise<Probe[]> {
-    const tls = await readEtcdClientPki()
-    if (tls.cert === clients.cert) return clients.all
-    for (const { client } of clients.all) client.close()
-    const open = ({ address }: PoolAddress): EtcdClient =>
-      etcdClient({ ...tls, endpoints: [`https://${address}:${ports.etcd.main.client}`], timeoutMs })
-    clients = { cert: tls.cert, all: addresses.map((host) => ({ ...host, client: open(host) })) }
-    return clients.all
-  }
-
   /** A report is recent if this agent saw it change recently, so no other host's clock matters. */
-  function isRecent(key: string, modRevision: number): boolean {
-    const last = changes.get(key)
-    if (last?.modRevision !== modRevision)
-      changes.set(key, { modRevision, atMs: last ? performance.now() : Number.NEGATIVE_INFINITY })
-    return performance.now() - (changes.get(key)?.atMs ?? 0) < 4 * reportEveryMs
+  function reportOf(host: string, { items }: ReadCluster): Pick<PoolHost, 'report' | 'isReporting'> {
+    const { value = '', modRevision = 0 } = items.get(reportKey(host)) ?? {}
+    let last = seen.get(host)
+    if (last?.modRevision !== modRevision) {
+      const report = last?.value === value ? last.report : hostReportFormat.tryParse(value, reportKey(host))
+      last = { modRevision, value, atMs: last ? nowMs() : Number.NEGATIVE_INFINITY, report }
+      seen.set(host, last)
+    }
+    return { report: last.report, isReporting: !!last.report && nowMs() - last.atMs < 4 * reportEveryMs }
   }
 
-  /** A dead host would hold up every tick for seconds. If it answers late, the next tick waits for it again. */
-  function probeUnlessSilent(host: Probe): Promise<Probe> {
-    const probing = probe(host).then((found) => {
-      if (found.status || host.name === self) silent.delete(host.name)
-      else silent.add(host.name)
-      return found
+  async function write(client: PoolEtcd, report: HostReport): Promise<void> {
+    const text = hostReportFormat.write(report)
+    if (text === written.text && nowMs() - written.atMs < reportEveryMs) return
+    await client.put(reportKey(self), text)
+    written = { text, atMs: nowMs() }
+  }
+
+  return async (probes, memory) => {
+    const running = probes.flatMap((probe) => runningEtcd(probe) ?? [])
+    const serving = await readClusters(self, probes)
+    const choice = chooseCluster({ self, masters, memory, running, serving })
+    if (!choice.cluster) {
+      seen.clear()
+      return { doubt: choice.doubt }
+    }
+    const { cluster, rival } = choice
+    const { client, members, clusterId, generation, items, record } = cluster
+    const hosts = probes.map(
+      (probe): PoolHost => ({
+        name: probe.name,
+        member: describeMember(probe, cluster),
+        ...reportOf(probe.name, cluster),
+      }),
+    )
+    const own = running.find(({ host }) => host === self)
+    const pool: ObservedPool = {
+      ...{ hosts, masters, rival, record, members, client, clusterId, generation },
+      stranger: whyStranger(probes, members),
+      ownEtcd: describeOwn(own, hosts, cluster),
+      store: (next) =>
+        client.putIfRevision(
+          recordKey,
+          healingRecordFormat.write({ ...next, generation, clusterId }),
+          items.get(recordKey)?.modRevision ?? 0,
+        ),
+      report: (report) => write(client, report),
+    }
+    return { pool }
+  }
+}
+
+const runningEtcd = ({ name: host, status }: Probe): RunningEtcd | undefined =>
+  status && {
+    host,
+    clusterId: status.clusterId,
+    memberId: status.memberId,
+    generation: generationOf(status.revision),
+  }
+
+/** Reads each cluster that has a quorum once, through this host's member if it can. */
+async function readClusters(self: string, probes: readonly Probe[]): Promise<ReadCluster[]> {
+  const clusters: ReadCluster[] = []
+  for (const probe of probes.toSorted(
+    (one, other) => Number(other.name === self) - Number(one.name === self),
+  )) {
+    const [etcd, { members, client }] = [runningEtcd(probe), probe]
+    if (!etcd || !members || clusters.some((cluster) => belongsTo(etcd, cluster))) continue
+    const items = new Map((await client.range(healingFolder)).items.map((item) => [item.key, item]))
+    const [recovery, stored] = [items.get(recoveryKey), items.get(recordKey)]
+    const isRecovered =
+      !!recovery && recoveryRecordFormat.tryParse(recovery.value, recoveryKey)?.clusterId === etcd.clusterId
+    const found = stored && healingRecordFormat.tryParse(stored.value, recordKey)
+    const isOwn =
+      found?.generation === etcd.generation && (found.clusterId ?? etcd.clusterId) === etcd.clusterId
+    // Healing completes what a recovery has founded, unless that is a single voter.
+    const first = isRecovered && members.length > 1 ? { ...emptyRecord, swap: [] } : emptyRecord
+    const record = isOwn ? found : first
+    clusters.push({
+      ...etcd,
+      members,
+      client,
+      items,
+      record,
+      isRecovered,
+      isSwapping: record.swap !== undefined,
     })
-    return silent.has(host.name) ? Promise.race([probing, sleep(silentTimeoutMs, host)]) : probing
   }
-
-  return {
-    probe: async () => Promise.all((await connect()).map(probeUnlessSilent)),
-    async observe(probes, leastGeneration) {
-      const generation = Math.max(leastGeneration, ...probes.map(generationIn))
-      const [source] = probes
-        .filter((one) => one.members)
-        .sort(
-          (one, other) =>
-            generationIn(other) - generationIn(one) ||
-            Number(other.name === self) - Number(one.name === self),
-        )
-      if (!source?.members) {
-        changes.clear()
-        return undefined
-      }
-      const { client, members: list } = source
-      const { items } = await client.range(folder)
-      const hosts = probes.map((host): PoolHost => {
-        const { value, modRevision = 0 } = items.find(({ key }) => key === reportKey(host.name)) ?? {}
-        const report = value ? hostReportFormat.tryParse(value, reportKey(host.name)) : undefined
-        const isReporting = isRecent(host.name, modRevision) && report !== undefined
-        return { name: host.name, member: describeMember(host, list), report, isReporting }
-      })
-      const stored = items.find(({ key }) => key === recordKey)
-      const record = stored && healingRecordFormat.tryParse(stored.value, recordKey)
-      return {
-        hosts,
-        doubt:
-          generationIn(source) < generation
-            ? `a recovery has replaced this cluster of etcd. If you have restored it yourself, remove ${memberFile} on every host`
-            : whyStranger(probes, list),
-        record: record?.generation === generation ? record : emptyRecord,
-        members: list,
-        client,
-        generation,
-        store: (next) =>
-          client.putIfRevision(
-            recordKey,
-            healingRecordFormat.write({ ...next, generation }),
-            stored?.modRevision ?? 0,
-          ),
-      }
-    },
-    async report({ client }, report) {
-      const text = hostReportFormat.write(report)
-      if (text === written.text && performance.now() - written.atMs < reportEveryMs) return
-      await client.put(reportKey(self), text)
-      written = { text, atMs: performance.now() }
-    },
-  }
+  return clusters
 }
 
-async function probe(host: Probe): Promise<Probe> {
-  const [status, list] = await Promise.all([
-    host.client.status().catch(() => undefined),
-    host.client.memberList().catch(() => undefined),
-  ])
-  return { ...host, status, members: status && list?.members }
-}
+const memberOf = (host: PoolAddress, members: readonly EtcdMember[]): EtcdMember | undefined =>
+  members.find(({ name, peerUrls }) => name === host.name || peerUrls.includes(peerUrl(host)))
 
-/** 0 if it does not answer. */
-export const generationIn = ({ status }: Probe): number => (status ? generationOf(status.revision) : 0)
-
-export const memberOf = (host: PoolAddress, members: readonly EtcdMember[]): EtcdMember | undefined =>
-  members.find(({ name, peerUrls }) => peerUrls.includes(peerUrl(host)) || name === host.name)
-
-function describeMember(host: Probe, members: readonly EtcdMember[]): PoolMember | undefined {
+function describeMember(host: Probe, { members, clusterId }: ReadCluster): PoolMember | undefined {
   const member = memberOf(host, members)
   if (!member) return undefined
   const { id, name, isLearner } = member
   const state = !isLearner ? 'voter' : name === '' ? 'unstarted' : 'learner'
-  return { id, state, serves: host.status?.memberId === id && (isLearner || host.members !== undefined) }
+  const isIt = host.status?.memberId === id && host.status.clusterId === clusterId
+  return {
+    id,
+    state,
+    isAwaited: !isLearner && name === '',
+    serves: isIt && (isLearner || host.members !== undefined),
+  }
+}
+
+function describeOwn(
+  own: RunningEtcd | undefined,
+  hosts: readonly PoolHost[],
+  cluster: ReadCluster,
+): OwnState['etcd'] {
+  if (!own) return 'silent'
+  if (cluster.isRecovered && own.generation < cluster.generation) return 'outdated'
+  const { state, serves } = hosts.find(({ name }) => name === own.host)?.member ?? {}
+  return state === 'voter' && serves ? 'serves' : 'answers'
 }
 
 function whyStranger(hosts: readonly PoolAddress[], members: readonly EtcdMember[]): string | undefined {

@@ -1,20 +1,20 @@
 import { recordEvent } from '../../../agent/events/record.ts'
 import { ownApi } from '../../../agent/node/own-api.ts'
 import { inBatches } from '../../../base/batches.ts'
+import { sha256Of } from '../../../base/digest.ts'
 import { messageOf } from '../../../base/errors.ts'
-import type { Host } from '../../../base/exec/host.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import { type Format, jsonFormat } from '../../../base/format.ts'
-import { mapOf, number, object, oneOf, string } from '../../../base/shape.ts'
+import { mapOf, number, object, oneOf, optional, string } from '../../../base/shape.ts'
 import { readIfThere } from '../../../base/system/files.ts'
+import { confirmControllers } from '../../../core/healing/controllers.ts'
 import type { HealingNote, Leadership } from '../../../core/healing/leadership.ts'
-import { decidePower, type PowerAction } from '../../../core/healing/power.ts'
+import { decidePower } from '../../../core/healing/power.ts'
 import {
   advanceWatch,
   type PowerEntry,
   type PowerHost,
   type PowerRecord,
-  type PowerState,
   type PowerWatch,
   powerPhases,
 } from '../../../core/healing/power-watch.ts'
@@ -23,22 +23,25 @@ import type { EtcdClient } from '../../../kube/etcd/client.ts'
 import { healingOf } from '../../../spec/healing.ts'
 import { inKubernetes, powerFile } from '../paths.ts'
 import { controlsFormat, type PowerControl } from '../power/controls.ts'
-import { powerState, switchPower } from '../power/fence-agent.ts'
 import { hasWorkloads, kubeletAnswers, listPowerNodes, setOutOfService } from '../power/nodes.ts'
 import { type AgentSettings, clusterIn } from '../settings.ts'
+import { type FenceCalls, type FenceDependencies, fenceCalls } from './fence-calls.ts'
 
-const recordKey = '/holdfast/power'
+export const powerKey = '/holdfast/power'
 
 interface StoredRecord {
   /** The host whose agent wrote it. */
   writer: string
   hosts: Record<string, PowerEntry>
+  /** For each host, the boot during which its controller said "on". */
+  confirmed?: Record<string, string> | undefined
 }
 
 export const powerRecordFormat: Format<StoredRecord> = jsonFormat(
   object<StoredRecord>({
     writer: string,
     hosts: mapOf(object<PowerEntry>({ phase: oneOf(...powerPhases), restarts: number })),
+    confirmed: optional(mapOf(string)),
   }),
 )
 
@@ -49,16 +52,13 @@ export async function ownControls(): Promise<ReadonlyMap<string, PowerControl>> 
 }
 
 /** What the keeper needs besides etcd. */
-interface PowerDependencies {
-  host: Host
+export interface PowerDependencies extends FenceDependencies {
   api(): Promise<KubeApi>
   controls(): Promise<ReadonlyMap<string, PowerControl>>
   kubeletAnswers: typeof kubeletAnswers
-  recordEvent: typeof recordEvent
-  nowMs(): number
 }
 
-const ownDependencies = (): PowerDependencies => ({
+export const ownDependencies = (): PowerDependencies => ({
   host: localHost(),
   api: ownApi(inKubernetes('admin.conf')),
   controls: ownControls,
@@ -88,29 +88,40 @@ export function powerKeeper(
     if (!leadership || !healing?.isEnabled) return []
     const controls = await dependencies.controls()
     if (controls.size === 0 && isUnused) return []
-    const stored = await etcd.get(recordKey)
-    const { writer, hosts: entries = {} } = stored ? powerRecordFormat.parse(stored.value, recordKey) : {}
+    const stored = await etcd.get(powerKey)
+    const {
+      writer,
+      hosts: entries = {},
+      confirmed: boots = {},
+    } = stored ? powerRecordFormat.parse(stored.value, powerKey) : {}
     const [record, revision] = [new Map(Object.entries(entries)), stored?.modRevision ?? 0]
     isUnused = controls.size + record.size === 0
     if (isUnused) return []
     const hasOtherWriter = revision !== last?.revision && writer !== settings.node
     if (hasOtherWriter) calls.discardReadings()
-    const hosts = (await observeHosts(dependencies, controls, record)).map((host) => ({
+    const hosts = (await observeHosts(dependencies, controls, record, calls)).map((host) => ({
       ...host,
       refusals: refusals.get(host.name) ?? 0,
-      ...calls.of(host.name),
     }))
     const [observation, atMs] = [{ leadership, hosts, record }, dependencies.nowMs()]
     const watch = advanceWatch(last?.watch, observation, atMs - (last?.atMs ?? atMs), hasOtherWriter)
     last = { watch, atMs, revision }
-    const { record: next, steps, notes } = decidePower({ ...observation, ...watch, ...healing })
+    const known = new Map(Object.entries(boots))
+    const confirmed = confirmControllers(known, hosts)
+    const { record: next, steps, notes } = decidePower({ ...observation, ...watch, ...healing, confirmed })
     // Leadership is no lock. Of two agents that decide at once, only one can store its record.
-    const text = next && powerRecordFormat.write({ writer: settings.node, hosts: Object.fromEntries(next) })
-    if (text && !(await etcd.putIfRevision(recordKey, text, revision))) return notes
+    const text =
+      (next || confirmed !== known) &&
+      powerRecordFormat.write({
+        writer: settings.node,
+        hosts: Object.fromEntries(next ?? record),
+        confirmed: Object.fromEntries(confirmed),
+      })
+    if (text && !(await etcd.putIfRevision(powerKey, text, revision))) return notes
     // The calls start first, so that they have ended when the next leader stops waiting for them.
     for (const { do: action, host } of steps) {
-      const control = controls.get(host)
-      if (control && action !== 'release' && action !== 'restore') calls.start(host, control, action)
+      const [control, { boot = '' } = {}] = [controls.get(host), hosts.find(({ name }) => name === host)]
+      if (control && action !== 'release' && action !== 'restore') calls.start(host, boot, control, action)
     }
     const taints = steps.filter(({ do: action }) => action === 'release' || action === 'restore')
     const failures = await inBatches(taints, requestsAtOnce, (step) =>
@@ -130,7 +141,8 @@ async function observeHosts(
   dependencies: PowerDependencies,
   controls: ReadonlyMap<string, PowerControl>,
   record: PowerRecord,
-): Promise<Omit<PowerHost, 'refusals' | 'isCalling' | 'reading'>[]> {
+  calls: FenceCalls,
+): Promise<Omit<PowerHost, 'refusals'>[]> {
   const api = await dependencies.api()
   const nodes = await listPowerNodes(api)
   const releasing = nodes.filter(
@@ -140,26 +152,44 @@ async function observeHosts(
     (await hasWorkloads(api, node)) ? node : undefined,
   )
   const present = await Promise.all(
-    nodes.map(async (node) => ({
-      ...node,
-      hasControl: controls.has(node.name),
-      answers: node.node === 'silent' && controls.has(node.name) && (await dependencies.kubeletAnswers(node)),
-      hasWorkloads: occupied.includes(node),
-    })),
+    nodes.map(async (node) => {
+      const control = controls.get(node.name)
+      const boot = `${node.bootId} ${control ? digestOf(control) : ''}`
+      const { isCalling, reading } = calls.of(node.name, boot)
+      const isDoubted = control !== undefined && (node.node === 'silent' || reading?.state === 'off')
+      const answers = isDoubted && (await dependencies.kubeletAnswers(node))
+      return {
+        ...node,
+        boot,
+        isCalling,
+        reading,
+        answers,
+        hasControl: !!control,
+        hasWorkloads: occupied.includes(node),
+      }
+    }),
   )
   const missing = [...record.keys()].filter((name) => !nodes.some((node) => node.name === name))
   const nothing = {
     node: 'missing',
+    boot: '',
     taint: 'none',
     isCordoned: false,
     answers: false,
     hasWorkloads: false,
   } as const
-  return [...present, ...missing.map((name) => ({ ...nothing, name, hasControl: controls.has(name) }))]
+  return [
+    ...present,
+    ...missing.map((name) => ({ ...nothing, ...calls.of(name, ''), name, hasControl: controls.has(name) })),
+  ]
 }
 
+/** Without the password, which may change while the controller stays the same. */
+const digestOf = ({ agent, options }: PowerControl): string =>
+  sha256Of(JSON.stringify([agent, options])).slice(0, 12)
+
 /** @returns a note if it fails, for example because of a webhook. The next round tries again. */
-async function changeTaint(
+export async function changeTaint(
   { api, recordEvent }: PowerDependencies,
   host: string,
   isOut: boolean,
@@ -176,51 +206,5 @@ async function changeTaint(
         text: `its out-of-service taint could not be ${isOut ? 'added' : 'removed'}: ${messageOf(error)}`,
       },
     ]
-  }
-}
-
-/** Runs at most one call for each host, and keeps the answers. */
-function fenceCalls({ host, nowMs, recordEvent }: PowerDependencies) {
-  const running = new Set<string>()
-  let readings = new Map<string, PowerState & { atMs: number }>()
-
-  async function call(
-    name: string,
-    control: PowerControl,
-    action: PowerAction,
-  ): Promise<PowerState | undefined> {
-    if (action === 'ask') return powerState(host, control)
-    const to = action === 'switch-off' ? 'off' : 'on'
-    try {
-      await switchPower(host, control, to)
-      recordEvent(to === 'off' ? 'HostSwitchedOff' : 'HostSwitchedOn', `switched ${name} ${to}`, name)
-      return undefined
-    } catch (error) {
-      return { state: 'unknown', reason: `it could not be switched ${to}; ${messageOf(error)}` }
-    }
-  }
-
-  return {
-    of(name: string): Pick<PowerHost, 'isCalling' | 'reading'> {
-      const reading = readings.get(name)
-      return {
-        isCalling: running.has(name),
-        reading: reading && { ...reading, ageMs: nowMs() - reading.atMs },
-      }
-    },
-    start(name: string, control: PowerControl, action: PowerAction): void {
-      const own = readings
-      running.add(name)
-      void call(name, control, action).then((answer) => {
-        if (answer?.state === 'unknown') recordEvent('PowerControlFailed', `${name}: ${answer.reason}`, name)
-        if (answer) own.set(name, { ...answer, atMs: nowMs() })
-        else own.delete(name)
-        running.delete(name)
-      })
-    },
-    /** Also those of running calls, because another agent may have switched since they began. */
-    discardReadings(): void {
-      readings = new Map()
-    },
   }
 }

@@ -8,14 +8,16 @@ import { HoldfastError } from '../../../base/errors.ts'
 import { makeFolder } from '../../../base/system/files.ts'
 import { timeLimitMs } from '../../../base/time-limit.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
+import { generationOf } from '../../../core/quorum/records.ts'
 import type { Copy } from '../../../core/quorum/recovery.ts'
 import { readLogEnd } from '../../../kube/etcd/wal.ts'
 import { withoutFounding } from '../manifests/etcd-guard.ts'
 import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../manifests/static-pod.ts'
 import * as paths from '../paths.ts'
-import { clusterUuid, copyEtcdTools, generationOf, lackingMbFor, ownMember } from './etcd.ts'
+import { clusterUuid, copyEtcdTools, lackingMbFor, ownMember } from './etcd.ts'
 import { setAside } from './master.ts'
-import { killPods, manifestPath, moveIfThere, ownManifests, processOf } from './static-pods.ts'
+import { readMemory } from './own-state.ts'
+import { keptManifests, killPods, manifestPath, moveIfThere, ownManifests, processOf } from './static-pods.ts'
 
 /** A master's etcd as its files describe it, whether or not it runs. */
 export interface MemberFiles {
@@ -27,6 +29,10 @@ export interface MemberFiles {
   /** A recovery stopped static pods and did not start all of them again. */
   isStopped: boolean
   isPlaceholder: boolean
+  /** It runs no member, but may have data from its time as a master. */
+  isSpare: boolean
+  /** The generation that its agent followed last. */
+  followed?: number | undefined
   /** All data on this host that could bring etcd back. */
   copies: (Omit<Copy, 'where'> & { folder: string })[]
 }
@@ -36,17 +42,19 @@ const mostSetAside = 3
 const gracefulMs = 3_000
 const quietMs = 2_000
 
-/** @returns null if there never was a member on this host */
+/** @returns null if this host has no member, and no data of a former one */
 export async function findCopies(): Promise<MemberFiles | null> {
-  const pods = ownManifests()
+  const [pods, isSpare] = [keptManifests(), !ownManifests().etcd]
   if (!pods.etcd) return null
-  await copyEtcdTools()
   const dataFolder = dataFolderIn(pods)
   const setAsideFolders = [...foldersIn(dataFolder, 'set-aside-'), ...foldersIn(paths.stateFolder, 'etcd-2')]
     .sort((one, other) => statSync(other).mtimeMs - statSync(one).mtimeMs)
     .slice(0, mostSetAside)
+  if (isSpare && setAsideFolders.length === 0) return null
+  await copyEtcdTools()
   const copies: MemberFiles['copies'] = []
-  for (const folder of [dataFolder, ...setAsideFolders]) {
+  // Whatever is in a spare's data folder, no member of this cluster wrote it.
+  for (const folder of isSpare ? setAsideFolders : [dataFolder, ...setAsideFolders]) {
     const log = await readLogEnd(folder)
     if (!log) continue
     const isOwn = folder === dataFolder
@@ -62,6 +70,8 @@ export async function findCopies(): Promise<MemberFiles | null> {
       (pod) => existsSync(manifestPath(pod, paths.recoveryManifests)) && !existsSync(manifestPath(pod)),
     ),
     isPlaceholder: existsSync(paths.placeholderMark),
+    isSpare,
+    followed: (await readMemory())?.generation,
     copies,
   }
 }
@@ -100,12 +110,10 @@ export async function stopControlPlane(): Promise<void> {
   for (const folder of [paths.stoppedManifests, paths.manifestsFolder])
     for (const pod of masterManifests)
       await moveIfThere(manifestPath(pod, folder), manifestPath(pod, paths.recoveryManifests))
-  // A spare that has begun to join becomes a whole master.
-  if (ownManifests().etcd) {
-    for (const pod of masterManifests.filter((name) => !ownManifests()[name]))
-      await moveIfThere(manifestPath(pod, paths.spareManifests), manifestPath(pod, paths.recoveryManifests))
-    await rm(paths.spareManifests, { recursive: true, force: true })
-  }
+  // A spare that takes part becomes a whole master.
+  for (const pod of masterManifests.filter((name) => !ownManifests()[name]))
+    await moveIfThere(manifestPath(pod, paths.spareManifests), manifestPath(pod, paths.recoveryManifests))
+  await rm(paths.spareManifests, { recursive: true, force: true })
   await sleep(gracefulMs)
   await killPods(masterManifests, quietMs)
 }
@@ -121,7 +129,7 @@ export async function snapshotData({ folder }: { folder: string }): Promise<void
  * @throws HoldfastError `member-not-rebuilt`
  */
 export async function checkRoom({ sizeBytes }: { sizeBytes: number }): Promise<void> {
-  const folders = [paths.stateFolder, dataFolderIn(ownManifests())] as const
+  const folders = [paths.stateFolder, dataFolderIn(keptManifests())] as const
   await discardData()
   for (const folder of folders) makeFolder(folder)
   const copies = statSync(folders[0]).dev === statSync(folders[1]).dev ? 2 : 1
@@ -140,13 +148,13 @@ export async function checkRoom({ sizeBytes }: { sizeBytes: number }): Promise<v
 
 /** Removes what a recovery has prepared but not put in place. */
 export async function discardData(): Promise<void> {
-  for (const path of [paths.recoverySnapshot, `${dataFolderIn(ownManifests())}/next`])
+  for (const path of [paths.recoverySnapshot, `${dataFolderIn(keptManifests())}/next`])
     await rm(path, { recursive: true, force: true })
 }
 
 /** Makes the new data from the snapshot. Nothing uses it yet. @param flags of `etcdutl snapshot restore` */
 export async function prepareData({ flags }: { flags: readonly string[] }): Promise<void> {
-  const folder = dataFolderIn(ownManifests())
+  const folder = dataFolderIn(keptManifests())
   const timeoutMs = timeLimitMs(statSync(paths.recoverySnapshot).size)
   await rm(`${folder}/next`, { recursive: true, force: true })
   makeFolder(folder)
@@ -161,7 +169,7 @@ export async function prepareData({ flags }: { flags: readonly string[] }): Prom
 
 /** Exchanges the data. @returns where the old data is */
 export async function placeData(): Promise<string | undefined> {
-  const folder = dataFolderIn(ownManifests())
+  const folder = dataFolderIn(keptManifests())
   if (processOf('etcd') !== undefined) throw new Error('etcd still runs')
   if (!existsSync(`${folder}/next/member`)) throw new Error(`there is no new data in ${folder}/next`)
   // While etcd is stopped, this costs no restart.

@@ -59,7 +59,9 @@ import { livenessKeeper, probeEveryMs } from './liveness.ts'
 import { hostNode } from './own-node.ts'
 import { ownReservations } from './own-ports.ts'
 import { powerKeeper } from './power.ts'
+import { powerUndoer } from './power-undo.ts'
 import { isActive, ownManifests } from './static-pods.ts'
+import { thisHost } from './this-host.ts'
 
 const minuteMs = 60_000
 /** The time in which the agent stores and sends its events. */
@@ -133,15 +135,22 @@ function startHealing(settings: AgentSettings, { spec }: ClusterSpec): void {
   void repeat('kubelet', 5_000, kubeletKeeper(healing.afterMs))
   void repeat('stopped components', 5_000, stopPublisher(self))
   if (!pool.some(({ name }) => name === self)) return
-  const own = healer({ ...healing, self, pool, masters: mastersAmong(spec.hosts ?? []).length })
+  const hosts = spec.hosts ?? []
+  const zone = hosts.find(({ name }) => name === self)?.zone
+  const own = healer(
+    { ...healing, self, pool, masters: mastersAmong(hosts).length },
+    thisHost(self, pool, zone),
+  )
   const [show, role] = [healingNotes(reportWaiting), presentRole(settings)]
-  const keepPower = powerKeeper(settings, ownKeys)
+  const [keepPower, undoPower] = [powerKeeper(settings, ownKeys), powerUndoer(settings, ownKeys)]
   let powerNotes: HealingNote[] = []
   void repeat('power control', 5_000, async () => {
-    powerNotes = await keepPower(own.leadership()).catch((error: unknown) => {
+    try {
+      powerNotes = [...(await keepPower(own.leadership())), ...(await undoPower(own.isLeaderless()))]
+    } catch (error) {
       powerNotes = []
       throw error
-    })
+    }
   })
   void repeat(
     repairDuty,

@@ -1,4 +1,3 @@
-import { existsSync, readFileSync } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
 import { command } from '../../../agent/command.ts'
 import { writeDurably } from '../../../agent/files.ts'
@@ -12,21 +11,18 @@ import { guardEtcd } from './etcd-guard.ts'
 import { endControlPlane, keepData, startPods } from './master.ts'
 import { ownPause } from './own-state.ts'
 import { untilApiserverWorks } from './restart.ts'
-import { manifestPath, ownManifests, signal, writeManifest } from './static-pods.ts'
+import {
+  keptManifests,
+  manifestPath,
+  ownManifests,
+  readSpareManifests,
+  signal,
+  writeManifest,
+} from './static-pods.ts'
 
 /** The tasks that turn a spare into a master and back. Each can be repeated. */
 
-/** The manifests that this host would run as a master. Undefined unless it is a spare, or is becoming a master. */
-export function readSpareManifests(): Required<Manifests> | undefined {
-  if (!masterManifests.every((name) => existsSync(manifestPath(name, spareManifests)))) return undefined
-  const entries = masterManifests.map((name) => [
-    name,
-    readFileSync(manifestPath(name, spareManifests), 'utf8'),
-  ])
-  return Object.fromEntries(entries) as Required<Manifests>
-}
-
-/** Replaces them as a whole, so that a spare never mixes two versions. */
+/** Replaces a spare's manifests as a whole, so that a spare never mixes two versions. */
 export async function keepSpareManifests({ manifests }: { manifests: Manifests }): Promise<void> {
   const draft = `${spareManifests}.new`
   for (const name of masterManifests) await writeDurably(manifestPath(name, draft), manifests[name] ?? '')
@@ -42,13 +38,15 @@ export async function standBy(observed?: { etcdManifest: string }): Promise<void
   const manifests = ownManifests()
   if (observed && (observed.etcdManifest !== (manifests.etcd ?? '') || (await ownPause())))
     throw new Error('an operator has changed this host meanwhile')
-  if (masterManifests.every((name) => manifests[name])) await keepSpareManifests({ manifests })
+  const kept = keptManifests()
+  if (masterManifests.every((name) => kept[name])) await keepSpareManifests({ manifests: kept })
+  else if (observed) throw new Error('one of its manifests has been moved away')
   await rm(guardFile, { force: true })
   // Without etcd, the apiserver serves nothing, and would take half a minute to end.
   await rm(manifestPath('kube-apiserver'), { force: true })
   signal('kube-apiserver', 'SIGKILL')
   await endControlPlane()
-  await keepData(dataFolderIn({ ...readSpareManifests(), ...manifests }))
+  await keepData(dataFolderIn(kept))
   await command('systemctl', ['daemon-reload'])
 }
 

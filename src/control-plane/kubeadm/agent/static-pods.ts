@@ -10,7 +10,7 @@ import { isStartedByRoot, type ProcessOrigin } from '../../../base/system/proces
 import { until } from '../../../base/until.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { apiPortIn, type Component, type Manifests, manifestsIn } from '../manifests/static-pod.ts'
-import { manifestPlaces, manifestsFolder } from '../paths.ts'
+import { manifestPlaces, manifestsFolder, spareManifests } from '../paths.ts'
 
 export const manifestPath = (component: string, folder = manifestsFolder): string =>
   `${folder}/${component}.yaml`
@@ -20,6 +20,19 @@ export function ownManifests(): Manifests {
   const paths = masterManifests.flatMap(manifestPlaces).filter((path) => existsSync(path))
   return manifestsIn(new Map(paths.map((path) => [path, readFileSync(path, 'utf8')])))
 }
+
+/** The manifests that this host would run as a master. Undefined unless it is a spare, or is becoming a master. */
+export function readSpareManifests(): Required<Manifests> | undefined {
+  if (!masterManifests.every((name) => existsSync(manifestPath(name, spareManifests)))) return undefined
+  const entries = masterManifests.map((name) => [
+    name,
+    readFileSync(manifestPath(name, spareManifests), 'utf8'),
+  ])
+  return Object.fromEntries(entries) as Required<Manifests>
+}
+
+/** The control plane that this host has, or would have as a master. */
+export const keptManifests = (): Manifests => ({ ...readSpareManifests(), ...ownManifests() })
 
 /** The temporary file begins with a dot, so kubelet ignores it. */
 export const writeManifest = (component: Component, text: string): Promise<void> =>

@@ -7,7 +7,7 @@ import { bridgeFilter, bridgeFilterModule } from '../../../kube/network/cni.ts'
 import { overlap, tryRange } from '../../../spec/cidr.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { BalancerSpec, ClusterSpec } from '../../../spec/types.ts'
-import { foundingMark, manifestsFolder, normalPath } from '../paths.ts'
+import { agentUnit, foundingMark, manifestsFolder, normalPath } from '../paths.ts'
 import { masterPort } from '../steps/balancer.ts'
 import { dropsPods } from './forwarding.ts'
 
@@ -25,7 +25,7 @@ export interface Examination {
   missingTools: string[]
   /** Versions of kubeadm and kubelet that are installed. */
   installed: string[]
-  /** TCP ports on which something listens. */
+  /** TCP ports on which something listens. A spare's agent gives up etcd's ports when they are needed, so it does not count. */
   ports: number[]
   /** Ranges that the host has routes to. */
   routes: string[]
@@ -62,7 +62,7 @@ for program in kubeadm kubelet; do
   command -v $program >/dev/null || continue
   say installed "$({ $program --version 2>/dev/null || $program version -o short; } | sed 's/.*v//')"
 done
-ss -Hltn | awk '{ sub(/.*:/, "", $4); print "port " $4 }' | sort -u
+ss -Hltnp | grep -vF "pid=$(systemctl show --property=MainPID --value ${agentUnit})," | awk '{ sub(/.*:/, "", $4); print "port " $4 }' | sort -u
 ip -4 route show table main | awk '$1 != "default" { print "route " $1 }'
 say staticPods "$(sed -n 's/^ *"*staticPodPath"*: *"*\\([^",]*\\).*/\\1/p' /var/lib/kubelet/config.yaml 2>/dev/null)"
 say kubeletConfig "$(grep -c '^kind: KubeletConfiguration' /var/lib/kubelet/config.yaml 2>/dev/null)"

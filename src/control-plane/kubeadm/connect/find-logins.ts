@@ -66,7 +66,7 @@ async function candidatesFor(node: Node, { entry, given, former }: KnownLogins):
       { ...inherited, address },
       { ...ssh, address },
     ]),
-    ...former.flatMap(({ name: its, role: _, power: _power, ...login }) =>
+    ...former.flatMap(({ name: its, role: _, zone: _zone, power: _power, ...login }) =>
       its === name ? [login, { ...inherited, address: login.address }] : [],
     ),
     // A host that is down would be recorded with a jump host that it does not need.

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { hasCode } from '../../../base/errors.ts'
 import { asStep, type Report } from '../../../base/events.ts'
 import { download } from '../../../base/exec/remote-files.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
@@ -9,6 +10,7 @@ import { retry } from '../../../base/until.ts'
 import { planConversion } from '../../../core/plan/convert.ts'
 import { revisionsPerGeneration } from '../../../core/quorum/records.ts'
 import type { DataCopy, LostEtcd, RebuildMeans } from '../../control-plane.ts'
+import { recoveryKey, recoveryRecordFormat } from '../agent/healing-records.ts'
 import type { MemberFiles } from '../agent/recovery.ts'
 import { readFiles } from '../connect/read-files.ts'
 import type { Component } from '../manifests/static-pod.ts'
@@ -28,6 +30,8 @@ interface Rebuilding {
   context: StepContext
   report: Report
   survivors: readonly Survivor[]
+  /** They and the spares that have data. */
+  sources: readonly Survivor[]
   /** The workers that answer. */
   workers: readonly SshHost[]
 }
@@ -57,7 +61,7 @@ export async function rebuildOnHosts(
 
 /** Gives all survivors the data of one copy. None starts before every one of them has it, so members with old data never meet. */
 async function replaceData(
-  { context: { agents }, report, survivors, workers }: Rebuilding,
+  { context: { agents }, report, survivors, sources, workers }: Rebuilding,
   from: DataCopy,
   generation: number,
   { withSnapshot }: RebuildMeans,
@@ -99,7 +103,7 @@ async function replaceData(
     await withSnapshot(from.backup, prepare)
     await stop()
   } else {
-    const source = survivors.find(({ host }) => host.name === from.where)?.host
+    const source = sources.find(({ host }) => host.name === from.where)?.host
     if (!source) throw new Error(`${from.where} no longer answers`)
     await stop()
     await withScratchFile(async (file) => {
@@ -123,6 +127,11 @@ async function withScratchFile(use: (file: string) => Promise<void>): Promise<vo
   await use(join(scratch, 'snapshot.db')).finally(() => rm(scratch, { recursive: true, force: true }))
 }
 
+/** A full etcd is freed once its agents work. Until the operator's next update, masters that were away then stay as they are. */
+function unlessFull(error: unknown): void {
+  if (!hasCode(error, 'etcd-no-space')) throw error
+}
+
 /** etcd first. Controllers follow once the API answers. */
 const startControlPlanes = ({ context, report }: Rebuilding, hosts: readonly SshHost[]): Promise<void> =>
   asStep(report, 'start', 'Start the control planes', async (progress) => {
@@ -134,11 +143,14 @@ const startControlPlanes = ({ context, report }: Rebuilding, hosts: readonly Ssh
     progress('etcd')
     await retry(async () => {
       const { clients, masters } = await context.etcd()
-      await Promise.all(
-        masters
-          .filter(({ id }) => hosts.some(({ name }) => name === id))
-          .map((master) => clients.of(master, 'main').memberList()),
-      )
+      const rebuilt = masters
+        .filter(({ id }) => hosts.some(({ name }) => name === id))
+        .map((master) => clients.of(master, 'main'))
+      const [list] = await Promise.all(rebuilt.map((member) => member.memberList()))
+      if (list)
+        await rebuilt[0]
+          ?.put(recoveryKey, recoveryRecordFormat.write({ clusterId: list.clusterId }))
+          .catch(unlessFull)
     }, starting)
     await resume('kube-apiserver')
     progress('apiservers')

@@ -18,7 +18,7 @@ export async function answeringAmong(hosts: readonly SshHost[]): Promise<SshHost
   return hosts.filter((_, at) => answers[at])
 }
 
-/** Finds the data on every master that answers. Those are the ones that are rebuilt. */
+/** Finds the data on every master and spare that answers. Those masters are the ones that are rebuilt. */
 export async function surveyHosts(
   context: StepContext,
   { chosen, gone = [], backups }: SurveyQuestion,
@@ -34,12 +34,15 @@ export async function surveyHosts(
     async ({ clients, masters }) => ({ masters, ...(await viewEtcd(clients, masters, 'main')) }),
     () => ({ masters: [], members: [], statuses: [] }),
   )
-  const [survivors, { masters, members, statuses }] = await Promise.all([
+  const [sources, { masters, members, statuses }] = await Promise.all([
     Promise.all(asked).then((all) => all.flat()),
     viewing,
   ])
+  // A spare only lends its data, unless no master is left.
+  const survivors = sources.filter(({ isSpare }) => !isSpare || sources.every((one) => one.isSpare))
+  const followed = Math.max(0, ...sources.map((one) => one.followed ?? 0))
   const uuid = survivors[0]?.uuid ?? ''
-  const found = survivors.flatMap(({ host, copies }) =>
+  const found = sources.flatMap(({ host, copies }) =>
     copies.map((copy): FolderCopy => ({ ...copy, where: host.name })),
   )
   const voters = members.filter(({ isLearner }) => !isLearner)
@@ -55,10 +58,15 @@ export async function surveyHosts(
     .sort()
   const left = {
     etcd: 'main',
-    genesis: { uuid, generation: Math.max(1, ...found.map(({ generation }) => generation)), phase: 'formed' },
+    genesis: {
+      uuid,
+      generation: Math.max(1, followed, ...found.map(({ generation }) => generation)),
+      phase: 'formed',
+    },
     voters: names.length,
     answering: voters.filter(({ id }) => statuses.some(({ status }) => status?.memberId === id)).length,
     quorum,
+    ...(followed > 0 && { followed }),
     copies: rankCopies<DataCopy>([...found, ...(await backups(uuid)).map(copyOfBackup)]),
     stopped: survivors.filter(({ isStopped }) => isStopped).map(({ host }) => host.name),
   } as const
@@ -80,7 +88,7 @@ export async function surveyHosts(
     async rebuild([main], means) {
       if (main)
         await rebuildOnHosts(
-          { context, report, survivors, workers: await answeringAmong(others) },
+          { context, report, survivors, sources, workers: await answeringAmong(others) },
           main,
           means,
         )

@@ -9,7 +9,9 @@ import {
   flagsOf,
   isAddressFlag,
   type Manifests,
+  mainContainer,
   mountsOf,
+  onHost,
   parsePod,
 } from './static-pod.ts'
 
@@ -34,12 +36,36 @@ const essenceOf = (manifests: Manifests): unknown[] =>
     ])
   })
 
-/** A digest that is equal on hosts that would run the same control plane, with the same keys and files. */
-export async function controlPlaneFingerprint(host: Host, manifests: Manifests): Promise<string> {
-  const keys = clusterKeys.filter((path) => path !== nodesAuthority).map((path) => ({ path, isWhole: false }))
-  const listings = await Promise.all([listNeeded(host, needsOf(manifests)), listFiles(host, keys)])
-  const files = listings
-    .flatMap((listing) => [...listing])
-    .flatMap(([path, { kind, digest }]) => (kind === 'file' ? `${path} ${digest}` : []))
-  return sha256Of(JSON.stringify([essenceOf(manifests), files.sort()]))
+/** The apiserver's flags that name files with keys. */
+const isKeyFlag = ({ name }: Flag): boolean =>
+  /^(service-account-(signing-)?key-file|encryption-provider-config)$/.test(name)
+
+function namedKeyFiles(manifests: Manifests): string[] {
+  const pod = parsePod(manifests['kube-apiserver'] ?? '')
+  const main = mainContainer(pod, 'kube-apiserver')
+  return flagsOf(main)
+    .filter(isKeyFlag)
+    .flatMap(({ value }) => onHost(value, mountsOf(pod, main)) ?? [])
+}
+
+/**
+ * `fingerprint` is equal on hosts that would run the same control plane, with the same keys and files. `keys` is equal
+ * on those that have the same CAs, service account keys and encryption configuration.
+ */
+export async function fingerprintsOf(
+  host: Host,
+  manifests: Manifests,
+): Promise<{ fingerprint: string; keys: string }> {
+  const common = clusterKeys.filter((path) => path !== nodesAuthority)
+  const wanted = common.map((path) => ({ path, isWhole: false }))
+  const listings = await Promise.all([listNeeded(host, needsOf(manifests)), listFiles(host, wanted)])
+  const files = listings.flatMap((listing) => [...listing]).filter(([, { kind }]) => kind === 'file')
+  const keyFiles = [...common, ...namedKeyFiles(manifests)]
+  // Masters may keep the same keys at different paths.
+  const keys = new Set(files.flatMap(([path, { digest }]) => (keyFiles.includes(path) ? digest : [])))
+  const all = files.map(([path, { digest }]) => `${path} ${digest}`)
+  return {
+    fingerprint: sha256Of(JSON.stringify([essenceOf(manifests), all.sort()])),
+    keys: sha256Of([...keys].sort().join()),
+  }
 }

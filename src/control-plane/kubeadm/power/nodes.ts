@@ -25,6 +25,7 @@ const isOurs = ({ key, value }: Taint): boolean => key === outOfService.key && v
 export interface PowerNode extends Pick<PowerHost, 'name' | 'node' | 'isCordoned' | 'taint'> {
   kubelet: { host: string; port: number } | undefined
   hasVolumes: boolean
+  bootId: string
 }
 
 function summaryOf(node: Node): PowerNode {
@@ -37,6 +38,7 @@ function summaryOf(node: Node): PowerNode {
     taint: taints.some(isOurs) ? 'ours' : taints.length > 0 ? 'foreign' : 'none',
     kubelet: host ? { host, port: node.status?.daemonEndpoints?.kubeletEndpoint?.Port || 10250 } : undefined,
     hasVolumes: (node.status?.volumesAttached ?? []).length > 0,
+    bootId: node.status?.nodeInfo?.bootID ?? '',
   }
 }
 

@@ -39,9 +39,12 @@ async function play(seed: number, counts: Record<string, number>): Promise<void>
   const isAlive = (host: SimulatedHost) => world.isUp(host) && (host.votes || !host.lacksKubelet)
   const workers = () =>
     world.hosts.filter(({ votes, name }) => !votes && world.record()[name]?.phase !== 'off')
+  const isConfirmed = (host: SimulatedHost) => host.confirmedBoot === host.heardBoot
   function isShared(): boolean {
     const down = workers().filter(world.isSilent).length
-    return down >= 2 && down > (2 / 3) * workers().length
+    const all = world.hosts.filter(({ votes }) => !votes)
+    const hasRoom = all.length < 2 || all.some((host) => !world.isSilent(host) && !host.isCordoned)
+    return !hasRoom || (down >= 2 && down > (2 / 3) * workers().length)
   }
 
   function checkOff(host: SimulatedHost, by: string): void {
@@ -74,7 +77,7 @@ async function play(seed: number, counts: Record<string, number>): Promise<void>
       demand(/ing$/.test(world.record()[host.name]?.phase), `${host.name} was not Holdfast's to start`)
     if (what === 'taint')
       demand(
-        world.nowMs - provenMs.get(host) <= 30_000 && !world.isUp(host),
+        world.nowMs - provenMs.get(host) <= 30_000 && !world.isUp(host) && isConfirmed(host),
         `${host.name} was released without proof`,
       )
     if (what === 'untaint') demand(host.taints[0]?.value === 'holdfast', `${host.name} lost a foreign taint`)
@@ -118,7 +121,10 @@ async function play(seed: number, counts: Record<string, number>): Promise<void>
     demand(host.isOn || !owed.has(host) || (phase === 'off' && restarts >= 3), `${host.name} was left off`)
     demand(!world.isUp(host) || host.taints[0]?.value !== 'holdfast', `${host.name} kept its taint`)
     demand(
-      world.isUp(host) || isReleased || (host.isOn && !host.votes && isShared()),
+      world.isUp(host) ||
+        isReleased ||
+        (!host.isOn && !isConfirmed(host)) ||
+        (host.isOn && !host.votes && isShared()),
       `${host.name} got no help`,
     )
   }

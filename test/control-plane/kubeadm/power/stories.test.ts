@@ -12,6 +12,7 @@ const words = { off: 'switches off', on: 'switches on', taint: 'releases', untai
 const changes: typeof faults = {
   ...faults,
   'is wired to w2': (_, host) => Object.assign(host, { wiredTo: 'w2' }),
+  'is a spare': (world, host) => world.spares.push(host.name),
   'has no power control': (_, host) => Object.assign(host, { hasControl: false }),
   'is swapped with w1': (world, host) => {
     host.votes = false

@@ -37,6 +37,10 @@ export interface SimulatedHost {
   hasPod: boolean
   hasStuckVolume: boolean
   heardMs: number
+  /** `upAtMs` at its last report. */
+  heardBoot: number
+  /** The boot during which its controller last said "on". */
+  confirmedBoot?: number
   taintedMs: number
 }
 
@@ -78,6 +82,7 @@ const newHost = (name: string): SimulatedHost => ({
   hasPod: true,
   hasStuckVolume: false,
   heardMs: 0,
+  heardBoot: -bootMs,
   taintedMs: 0,
 })
 
@@ -99,7 +104,9 @@ export function newWorld(masters: number, workers: number, onHappening: (happeni
   const world = {
     hosts,
     named,
-    nowMs: 0,
+    /** The controllers are asked once before a story begins. */
+    nowMs: -60_000,
+    spares: [] as string[],
     leader: 'm1',
     /** For one round, this master also believes that it leads. */
     formerLeader: undefined as string | undefined,
@@ -125,7 +132,7 @@ export function newWorld(masters: number, workers: number, onHappening: (happeni
   function fence(by: string, input: string): Promise<{ stdout: string }> {
     const { action, plug } = Object.fromEntries(input.split('\n').map((line) => line.split('=')))
     const host = named(plug)
-    const wired = named(host.wiredTo)
+    const [wired, boot] = [named(host.wiredTo), host.heardBoot]
     if (action !== 'status') onHappening({ what: action, host, by })
     return new Promise((resolve) => {
       const answer = (inMs: number, stdout: () => string) => later(inMs, () => resolve({ stdout: stdout() }))
@@ -134,7 +141,8 @@ export function newWorld(masters: number, workers: number, onHappening: (happeni
       if (host.controller === 'crashes') return answer(1_000, () => "can't open file\n2")
       if (action === 'status')
         return answer(1_000, () => {
-          if (!wired.isOn) onHappening({ what: 'proof', host, by })
+          if (wired.isOn) host.confirmedBoot = boot
+          else onHappening({ what: 'proof', host, by })
           return wired.isOn ? 'Status: ON\n\n0' : 'Status: OFF\n\n2'
         })
       const isLate = host.controller === 'late'
@@ -148,6 +156,7 @@ export function newWorld(masters: number, workers: number, onHappening: (happeni
     spec: { taints: host.taints, unschedulable: host.isCordoned },
     status: {
       conditions: [{ type: 'Ready', status: world.isSilent(host) ? 'Unknown' : 'True' }],
+      nodeInfo: { bootID: String(host.heardBoot) },
       volumesAttached: host.hasStuckVolume ? [{ name: 'data' }] : [],
     },
   })
@@ -198,7 +207,8 @@ export function newWorld(masters: number, workers: number, onHappening: (happeni
 
   function runKubernetes(): void {
     for (const host of hosts) {
-      if (world.isUp(host) && !host.lacksApi && !host.lacksKubelet) host.heardMs = world.nowMs
+      if (world.isUp(host) && !host.lacksApi && !host.lacksKubelet)
+        Object.assign(host, { heardMs: world.nowMs, heardBoot: host.upAtMs })
       const isOut = host.taints.some(({ key }) => key === outOfService)
       if (isOut && world.nowMs - host.taintedMs >= podsLeaveMs) host.hasPod = false
       if (!isOut && !world.isSilent(host)) host.hasPod = true
@@ -222,7 +232,16 @@ export function newWorld(masters: number, workers: number, onHappening: (happeni
     world.formerLeader = undefined
     const turns = leading.map(async (self) => {
       const isBooting = world.nowMs - named(self).upAtMs < bootMs
-      const leadership = { self, voters, serving, reached: serving, pause: world.pause, isBooting }
+      const hold = isBooting ? "the leader's host has only just started" : undefined
+      const leadership = {
+        self,
+        voters,
+        spares: world.spares,
+        serving,
+        reached: serving,
+        pause: world.pause,
+        hold,
+      }
       world.notes = await (agents.get(self) ?? startAgent(self))(leadership).catch((error) =>
         error instanceof AgentDied ? [] : Promise.reject(error),
       )

@@ -1,0 +1,45 @@
+import { type Format, jsonFormat } from '../../../base/format.ts'
+import { boolean, listOf, mapOf, number, object, oneOf, optional, string } from '../../../base/shape.ts'
+import { type HealingRecord, type HostReport, linkStates } from '../../../core/healing/pool.ts'
+
+/** What masters and spares keep in etcd, below keys that no user of the API can reach. */
+
+export const healingFolder = '/holdfast/healing/'
+export const recordKey = `${healingFolder}record`
+export const recoveryKey = `${healingFolder}recovery`
+export const reportKey = (host: string): string => `${healingFolder}hosts/${host}`
+
+export const hostReportFormat: Format<HostReport> = jsonFormat(
+  object<HostReport>({
+    isStandingBy: boolean,
+    unfit: optional(string),
+    lostData: optional(string),
+    fingerprint: optional(string),
+    keys: optional(string),
+    kubernetesVersion: optional(string),
+    zone: optional(string),
+    reaches: listOf(string),
+    isListening: optional(boolean),
+    links: optional(mapOf(oneOf(...linkStates))),
+    pause: optional(string),
+  }),
+)
+
+/** A record that came with a snapshot names another generation or another cluster. */
+type StoredRecord = HealingRecord & { generation: number; clusterId?: string | undefined }
+
+export const healingRecordFormat: Format<StoredRecord> = jsonFormat(
+  object<StoredRecord>({
+    generation: number,
+    clusterId: optional(string),
+    swap: optional(listOf(string)),
+    failures: optional(mapOf(number)),
+    attempts: number,
+    lastLearner: optional(string),
+    rejoining: optional(string),
+    removed: optional(listOf(string)),
+  }),
+)
+
+/** A recovery writes this into the cluster that it has founded, so that hosts which were away follow that cluster. */
+export const recoveryRecordFormat: Format<{ clusterId: string }> = jsonFormat(object({ clusterId: string }))

@@ -1,0 +1,58 @@
+import { messageOf } from '../../../base/errors.ts'
+import type { HealingNote } from '../../../core/healing/leadership.ts'
+import { mayBeOff } from '../../../core/healing/power.ts'
+import { fenceTimeoutMs } from '../../../core/healing/power-watch.ts'
+import type { EtcdClient } from '../../../kube/etcd/client.ts'
+import { switchPower } from '../power/fence-agent.ts'
+import { listPowerNodes } from '../power/nodes.ts'
+import type { AgentSettings } from '../settings.ts'
+import { changeTaint, ownDependencies, type PowerDependencies, powerKey, powerRecordFormat } from './power.ts'
+
+/**
+ * Undoes what power control has left half done when no leader continues it. A master that Holdfast has switched off may
+ * be the one that a lost quorum needs. So every master switches such hosts on, going by its own member's copy of the
+ * record, once the last leader's calls must have ended.
+ * @returns one round, which must not overlap the next
+ */
+export function powerUndoer(
+  { node }: AgentSettings,
+  etcd: Pick<EtcdClient, 'get'>,
+  dependencies: PowerDependencies = ownDependencies(),
+): (isLeaderless: boolean) => Promise<HealingNote[]> {
+  const { host, api, controls, nowMs, recordEvent } = dependencies
+  let last = { atMs: nowMs(), notes: [] as HealingNote[] }
+  /** Each host is switched on once for each record, because an operator may switch it off again. */
+  const switched = new Map<string, number>()
+
+  async function undo(): Promise<HealingNote[]> {
+    // A spare has no member, and a master's may be down. Then another master has to do this.
+    const stored = await etcd.get(powerKey, { serializable: true }).catch(() => undefined)
+    if (!stored) return []
+    const { hosts: entries } = powerRecordFormat.parse(stored.value, powerKey)
+    const notes: HealingNote[] = []
+    for (const [name, control] of await controls()) {
+      if (name === node || !mayBeOff(entries[name]) || switched.get(name) === stored.modRevision) continue
+      try {
+        await switchPower(host, control, 'on')
+        switched.set(name, stored.modRevision)
+        recordEvent('HostSwitchedOn', `switched ${name} on, because no leader continues its restart`, name)
+      } catch (error) {
+        notes.push({ host: name, text: `it may be off, and could not be switched on: ${messageOf(error)}` })
+      }
+    }
+    // Without a quorum there is no API. It answers if an administrator has restored a cluster that no agent follows yet.
+    const nodes = await api()
+      .then(listPowerNodes)
+      .catch(() => [])
+    for (const { name, node: state, taint } of nodes)
+      if (state === 'reporting' && taint === 'ours')
+        notes.push(...(await changeTaint(dependencies, name, false)))
+    return notes
+  }
+
+  return async (isLeaderless) => {
+    if (!isLeaderless) last = { atMs: nowMs(), notes: [] }
+    else if (nowMs() - last.atMs >= fenceTimeoutMs) last = { notes: await undo(), atMs: nowMs() }
+    return last.notes
+  }
+}

@@ -1,0 +1,48 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
+import { ports } from '../../../base/constants.ts'
+import { type EtcdClient, etcdClient } from '../../../kube/etcd/client.ts'
+import type { PoolAddress } from '../settings.ts'
+import type { Probe } from './pool.ts'
+
+const timeoutMs = 3_000
+const silentTimeoutMs = 200
+
+type Connected = PoolAddress & { client: EtcdClient }
+
+/** @returns a function that asks the etcd of every master and spare for its status and its members */
+export function prober(self: string, addresses: readonly PoolAddress[]): () => Promise<Probe[]> {
+  let clients = { cert: '', all: [] as Connected[] }
+  const silent = new Set<string>()
+
+  /** A renewed certificate gets new clients. */
+  async function connect(): Promise<Connected[]> {
+    const tls = await readEtcdClientPki()
+    if (tls.cert === clients.cert) return clients.all
+    for (const { client } of clients.all) client.close()
+    const open = ({ address }: PoolAddress): EtcdClient =>
+      etcdClient({ ...tls, endpoints: [`https://${address}:${ports.etcd.main.client}`], timeoutMs })
+    clients = { cert: tls.cert, all: addresses.map((host) => ({ ...host, client: open(host) })) }
+    return clients.all
+  }
+
+  /** A dead host would hold up every tick for seconds. If it answers late, the next tick waits for it again. */
+  function probeUnlessSilent(host: Connected): Promise<Probe> {
+    const probing = probe(host).then((found) => {
+      if (found.status || host.name === self) silent.delete(host.name)
+      else silent.add(host.name)
+      return found
+    })
+    return silent.has(host.name) ? Promise.race([probing, sleep(silentTimeoutMs, host)]) : probing
+  }
+
+  return async () => Promise.all((await connect()).map(probeUnlessSilent))
+}
+
+async function probe(host: Connected): Promise<Probe> {
+  const [status, list] = await Promise.all([
+    host.client.status().catch(() => undefined),
+    host.client.memberList().catch(() => undefined),
+  ])
+  return { ...host, status, members: status && list?.members }
+}

@@ -1,0 +1,84 @@
+import { currentReport, linkBetween, type Pool, type PoolHost, servingIn, votersIn } from './pool.ts'
+
+/** Whether a host without a member can take a master's place, and which one is the best choice. */
+
+const update = 'Run `holdfast update cluster`'
+
+/** Whether no other keys are on more masters than this host's. */
+export function hasMastersKeys(pool: Pool, { report }: PoolHost): boolean {
+  const all = votersIn(pool).flatMap((voter) => voter.report?.keys ?? [])
+  const count = (keys: string | undefined): number => all.filter((one) => one === keys).length
+  return count(report?.keys) >= Math.max(1, ...all.map(count))
+}
+
+/** Whether this host would run the same control plane as a serving master. */
+export const isLikeMasters = (pool: Pool, { report }: PoolHost): boolean =>
+  report?.fingerprint !== undefined &&
+  servingIn(pool).some((voter) => voter.report?.fingerprint === report.fingerprint)
+
+/** Why a host is not ready, according to its own report. */
+export function whyUnready(pool: Pool, host: PoolHost): string | undefined {
+  const report = currentReport(host)
+  if (!report) return 'it does not report'
+  if (report.unfit) return report.unfit
+  if (!report.isStandingBy) return 'it is not prepared'
+  const versions = servingIn(pool).flatMap((one) => one.report?.kubernetesVersion ?? [])
+  if (!versions.includes(report.kubernetesVersion ?? ''))
+    return `it has Kubernetes ${report.kubernetesVersion}, and the masters have ${versions[0]}. ${update}`
+  if (!hasMastersKeys(pool, host)) return `its keys differ from the masters'. ${update}`
+  // A former master may have edits of its own, and it is better than a vacancy.
+  if (isLikeMasters(pool, host) || pool.record.removed?.includes(host.name)) return undefined
+  return `its manifests or files differ from every master's. ${update}`
+}
+
+/** Both directions between this host and each voter that serves, if only according to its own agent. */
+const linksOf = (pool: Pool, host: PoolHost): [from: PoolHost, to: PoolHost][] =>
+  votersIn(pool)
+    .filter((voter) => voter.member?.serves || currentReport(voter)?.reaches.includes(voter.name))
+    .flatMap((voter): [PoolHost, PoolHost][] => [
+      [host, voter],
+      [voter, host],
+    ])
+
+/** Names a link that is known to be broken. Nothing listens on an idle spare, so a refusal there proves nothing. */
+export function whyUnlinked(pool: Pool, host: PoolHost): string | undefined {
+  const [from, to] =
+    linksOf(pool, host).find(([one, other]) => {
+      const link = linkBetween(one, other)
+      return link === 'silent' || (link === 'refused' && (other.member || other.report?.isListening))
+    }) ?? []
+  return from && to && `${from.name} cannot connect to etcd's ports on ${to.name}`
+}
+
+/** Whether every link is proven to work. */
+export const isTested = (pool: Pool, host: PoolHost): boolean =>
+  linksOf(pool, host).every(([from, to]) => linkBetween(from, to) === 'open')
+
+/** How long a host must have been ready. From its second failure as a new member on, each one doubles the time. */
+export function backOffMs({ record }: Pool, { name }: PoolHost, afterMs: number): number {
+  const failures = record.failures?.[name] ?? 0
+  return failures < 2 ? 0 : afterMs * 2 ** (failures - 1)
+}
+
+/** Sorts hosts that are ready, the best one first. Of equal ones, the one that has been ready the longest wins. */
+export function rankSuccessors(
+  pool: Pool,
+  hosts: readonly PoolHost[],
+  readyMs: (host: PoolHost) => number,
+): PoolHost[] {
+  const { failures = {}, rejoining } = pool.record
+  const votersInZone = ({ report }: PoolHost): number =>
+    votersIn(pool).filter((one) => report?.zone && one.report?.zone === report.zone).length
+  const drawbacks = (host: PoolHost): number[] => [
+    Number(!isTested(pool, host)),
+    Number(!isLikeMasters(pool, host)),
+    votersInZone(host),
+    failures[host.name] ?? 0,
+    Number(host.name !== rejoining),
+    -readyMs(host),
+  ]
+  return hosts.toSorted((one, other) => {
+    const theirs = drawbacks(other)
+    return drawbacks(one).reduce((order, drawback, at) => order || drawback - (theirs[at] ?? 0), 0)
+  })
+}
