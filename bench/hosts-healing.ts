@@ -41,7 +41,7 @@ interface Round {
   memory: Memory[]
 }
 
-/** Each round has a new cluster, because every swap doubles the next wait. Only the first one is also rebooted. */
+/** Each round has a new cluster. Only the first one is also rebooted. */
 export const hostsHealing: Measurement = {
   name: 'hosts-healing',
   title: 'A spare replaces a dead master on existing hosts, and all hosts reboot',

@@ -68,3 +68,16 @@ test.each([
 
   expect(JSON.parse(format.write(format.parse(text, name)))).toEqual(JSON.parse(text))
 })
+
+test.each([
+  ['report', 'hostReportFormat'],
+  ['healing', 'healingRecordFormat'],
+  ['recovery', 'recoveryRecordFormat'],
+  ['member', 'memberMemoryFormat'],
+  ['power', 'powerRecordFormat'],
+])('%s of hosts that test their spares keeps every field', async (name, formatName) => {
+  const format = await exportedAs(formatName)
+  const text = readFileSync(join(import.meta.dirname, `../fixtures/353a808c/${name}.json`), 'utf8')
+
+  expect(JSON.parse(format.write(format.parse(text, name)))).toEqual(JSON.parse(text))
+})
