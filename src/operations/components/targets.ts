@@ -24,7 +24,7 @@ export async function findTargets(
   given: string | undefined,
   on: readonly string[],
 ): Promise<Targets> {
-  const known = await findClusters(operation)
+  const known = await findClusters(operation, given)
   const clusters = known.map(({ cluster }) => cluster)
   const candidates = known.filter(({ cluster }) => given === undefined || cluster === given)
   const found = await Promise.all(
@@ -53,9 +53,17 @@ export async function findTargets(
   }
 }
 
-async function findClusters(operation: Operation): Promise<Pick<Targets, 'cluster' | 'cloud' | 'agents'>[]> {
+async function findClusters(
+  operation: Operation,
+  given: string | undefined,
+): Promise<Pick<Targets, 'cluster' | 'cloud' | 'agents'>[]> {
   const [local, agents] = [await operation.cloud('local'), await operation.controlPlaneProvider('local')]
-  const found = ((await local.clusters?.()) ?? []).map((cluster) => ({ cluster, cloud: local, agents }))
+  const here = await local.clusters?.().catch(async (error: unknown) => {
+    // Only root can ask the local cloud, and a cluster elsewhere does not depend on its answer.
+    const named = given === undefined ? undefined : await openCluster(operation, given).catch(() => undefined)
+    if (!named || named.cloud === local) throw error
+  })
+  const found = (here ?? []).map((cluster) => ({ cluster, cloud: local, agents }))
   const declared = await declaredClusters(operation.store).catch(() => [])
   for (const cluster of declared) {
     if (found.some((one) => one.cluster === cluster)) continue

@@ -5,6 +5,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { HoldfastError, ignoreErrno, isErrno } from '../../base/errors.ts'
 import { folderError, makeFolder, syncPath } from '../../base/system/files.ts'
 import { withHostLock } from '../../base/system/host-lock.ts'
+import { inheritOwner } from '../../base/system/owner.ts'
 import { refusedToUser } from '../../base/system/permission.ts'
 import { assertKey, isKey } from './keys.ts'
 import { decodeRecord, encodeRecord } from './record.ts'
@@ -24,6 +25,8 @@ const lockTimeoutMs = 20_000
  * write and sync `.holdfast/draft`, rename it to the key, and sync the folder. `.holdfast/floor` contains the
  * highest revision of any deleted key. A key that is created again counts on from there, so that old conditions fail.
  * So this file outlives the last key, and so does the lock.
+ *
+ * What root writes in a user's folder belongs to that user, because local clusters share the store with the user's others.
  *
  * @param place a folder or a `file:` URL. Created when the first key is written.
  */
@@ -76,6 +79,7 @@ export function openFileStore(place: string): StateStore {
     await makeSynced(dirname(path), root)
     const handle = await open(draft, 'w', 0o600)
     try {
+      inheritOwner(draft)
       await handle.writeFile(encodeRecord(record))
       await handle.sync()
     } finally {
@@ -87,7 +91,10 @@ export function openFileStore(place: string): StateStore {
 
   const exclusively = async <T>(action: () => Promise<T>): Promise<T> => {
     await makeSynced(own, dirname(root))
-    const done = await withHostLock(lock, { timeoutMs: lockTimeoutMs }, action)
+    const done = await withHostLock(lock, { timeoutMs: lockTimeoutMs }, () => {
+      inheritOwner(lock)
+      return action()
+    })
     wasUsed = true
     return done
   }
@@ -169,6 +176,7 @@ async function requireNoFile(root: string): Promise<void> {
 async function makeSynced(path: string, upTo: string): Promise<void> {
   const first = makeFolder(path)
   if (first === undefined) return
+  inheritOwner(first)
   for (let folder = path; folder !== dirname(first) && folder !== '/'; folder = dirname(folder)) {
     await syncPath(dirname(folder))
     if (folder === upTo) break

@@ -1,4 +1,4 @@
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
+import { chown, mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Backups } from '../../../src/agent/instance-provider.ts'
@@ -56,6 +56,17 @@ async function snapshot(megabytes: number): Promise<{ backup: Backup; file: stri
   })
   return { backup, file }
 }
+
+test.runIf(process.geteuid?.() === 0)('backups belong to the owner of the home', async () => {
+  await chown(bench.home.dir, 4_000_001, 4_000_001)
+  const { backup, file } = await snapshot(0)
+
+  await master.add(backup, file)
+
+  const folder = backupFolder(bench.home).location
+  for (const name of ['.', ...(await readdir(folder, { recursive: true }))])
+    expect((await stat(join(folder, name))).uid, name).toBe(4_000_001)
+})
 
 test('a master sends a snapshot of several parts and finds it in the list', async () => {
   const { backup, file } = await snapshot(9)

@@ -1,9 +1,11 @@
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises'
+import { open, readdir, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { operatorAws } from '../../../base/aws/operator.ts'
 import { HoldfastError } from '../../../base/errors.ts'
+import { makeFolder } from '../../../base/system/files.ts'
+import { inheritOwner } from '../../../base/system/owner.ts'
 import { type Backup, ignoreNewer, parseBackup } from '../../../state/backups/backup.ts'
 import { openDestination, readDestination } from '../../../state/backups/destination.ts'
 import { backupFolder, noRoom } from '../../../state/backups/folder.ts'
@@ -42,6 +44,8 @@ export function backupCalls(
     store: await openStore(),
     publicPems: [(await backupPublicKey(runtime.home)).pem],
   })
+  /** The home's owner keeps backups of other clusters in the same folder, and reads all of them without root. */
+  const makeIncoming = (): void => inheritOwner(makeFolder(incoming) ?? incoming)
   const refuseWorkers = (): void => {
     if (held.machines.get(machineId)?.role === 'master') return
     throw new HoldfastError('backup-denied', `${machineId} is not a master; only masters may use backups`)
@@ -53,7 +57,7 @@ export function backupCalls(
     },
     async encrypt(snapshot: AsyncIterable<Buffer>, manual: boolean): Promise<void> {
       refuseWorkers()
-      await mkdir(incoming, { recursive: true, mode: 0o700 })
+      makeIncoming()
       if (draft) await rm(draft.file, { force: true })
       draft = undefined
       const file = join(incoming, `${machineId}-${randomUUID()}.age`)
@@ -67,7 +71,7 @@ export function backupCalls(
     },
     async receive({ offset, base64 }: SnapshotPart): Promise<void> {
       refuseWorkers()
-      await mkdir(incoming, { recursive: true, mode: 0o700 })
+      makeIncoming()
       // An earlier release may have left a link to a backup's snapshot.
       if (offset === 0) await rm(parts, { force: true })
       const file = await open(parts, offset === 0 ? 'w' : 'r+', 0o600)
@@ -108,6 +112,7 @@ export function backupCalls(
         throw noRoom(store.location, error) ?? error
       } finally {
         await rm(file, { force: true })
+        inheritOwner(join(store.location, held.name))
         await removeStale(incoming)
         // Also after a failure, which may be a full disk. Not after the backup that a restore takes first: the one that
         // it uses must not expire in between. `update cluster` and `backup create` report what cannot be removed.
