@@ -35,6 +35,7 @@ at once, and its progress at most every ten seconds. Ctrl-C stops after the curr
 | \`HOLDFAST_CLUSTER\` | the default for \`--cluster\`. \`demo\` and \`host release\` ignore it |
 | \`HOLDFAST_STATE_STORE\` | the default for \`--state\`. Without it, kops' \`KOPS_STATE_STORE\` is used |
 | \`HOLDFAST_BACKUPS_ACCESS_KEY_ID\`, \`HOLDFAST_BACKUPS_SECRET_ACCESS_KEY\` | the key for a [destination of backups](../backups.md#add-a-destination) |
+| \`HOLDFAST_SUDO=0\` | keeps Holdfast from [calling sudo](local.md#sudo) for local clusters |
 | \`HOLDFAST_QUIET=1\` | hides progress, notes and warnings |
 | \`HOLDFAST_PROGRESS=json\` | prints them as [events](json.md#progress) for programs |
 | \`HOLDFAST_DEBUG=1\` | shows where in the source code an error comes from |

@@ -1,13 +1,13 @@
-import { chownSync, existsSync } from 'node:fs'
-import { dirname } from 'node:path'
 import { askForMfaCodesWith } from '../base/aws/credentials.ts'
 import { HoldfastError, InvalidInputError } from '../base/errors.ts'
-import { type Home, homeFolders, makeCache, resolveHome } from '../base/system/home.ts'
+import type { Home } from '../base/system/home.ts'
 import type { Cluster, Operation, RestoreHooks } from '../operations/operation.ts'
 import type { StateStore } from '../state/store/store.ts'
+import { isLocal } from './become-root.ts'
 import { type Colours, coloursFor } from './colours.ts'
 import type { Io } from './io.ts'
 import { withCommandName } from './io.ts'
+import { ownedHome } from './owned-home.ts'
 import { createRenderer } from './render.ts'
 
 /** Options that every command accepts. */
@@ -38,14 +38,20 @@ export interface Cli {
   exitCode: number
   /** The running command, such as `host convert`. Suggested commands keep the spelling that the user chose. */
   command: string
+  /** Set once input was read that a second run of the command would not get. */
+  hasReadPipe: boolean
   home(): Home
   store(options: CommonOptions): Promise<StateStore>
   /** The name given as an argument or with `--cluster`. */
   namedHere(argument: string | undefined, options: CommonOptions): string | undefined
   /** The same, or else HOLDFAST_CLUSTER. */
   givenName(argument: string | undefined, options: CommonOptions): string | undefined
+  /** Calls `Io.becomeRoot` if the command can be run again. */
+  becomeRoot(): void
+  /** The same if this cluster is a local one, or without a name, if all clusters are. */
+  becomeRootFor(name: string | undefined, options: CommonOptions): Promise<void>
   /**
-   * The given name, or the only existing cluster.
+   * The given name, or the only existing cluster. Calls `becomeRootFor`.
    * @throws if there is none or more than one
    */
   clusterName(argument: string | undefined, options: CommonOptions): Promise<string>
@@ -74,6 +80,7 @@ export function createCli(given: Io): Cli {
     colours: coloursFor(io),
     exitCode: 0,
     command: '',
+    hasReadPipe: false,
     home() {
       home ??= ownedHome(io)
       return home
@@ -89,24 +96,16 @@ export function createCli(given: Io): Cli {
     },
     givenName: (argument, options) =>
       cli.namedHere(argument, options) ?? (io.env['HOLDFAST_CLUSTER'] || undefined),
+    becomeRoot() {
+      if (!cli.hasReadPipe) io.becomeRoot?.()
+    },
+    async becomeRootFor(name, options) {
+      if (io.becomeRoot && (await isLocal(() => cli.store(options), name))) cli.becomeRoot()
+    },
     async clusterName(argument, options) {
-      const given = cli.givenName(argument, options)
-      const { declaredClusters, requireCluster } = await import('../state/declared.ts')
-      const store = await cli.store(options)
-      if (given !== undefined) {
-        await requireCluster(store, given)
-        return given
-      }
-      const names = await declaredClusters(store)
-      const [only] = names
-      if (only === undefined) throw noClusters(store)
-      const chosen = names.length === 1 ? only : names.find((name) => name === kopsClusterName(io.env))
-      if (chosen !== undefined) return chosen
-      throw new InvalidInputError(
-        `There are several clusters: ${names.join(', ')}`,
-        [],
-        'Name one as an argument, with --cluster, or in HOLDFAST_CLUSTER.',
-      )
+      const name = await findCluster(cli, cli.givenName(argument, options), options)
+      await cli.becomeRootFor(name, options)
+      return name
     },
     operate: (options, action) => operate(cli, options, action),
     operateOn: (options, name, action) =>
@@ -120,6 +119,25 @@ export function createCli(given: Io): Cli {
       ),
   }
   return cli
+}
+
+async function findCluster(cli: Cli, given: string | undefined, options: CommonOptions): Promise<string> {
+  const { declaredClusters, requireCluster } = await import('../state/declared.ts')
+  const store = await cli.store(options)
+  if (given !== undefined) {
+    await requireCluster(store, given)
+    return given
+  }
+  const names = await declaredClusters(store)
+  const [only] = names
+  if (only === undefined) throw noClusters(store)
+  const chosen = names.length === 1 ? only : names.find((name) => name === kopsClusterName(cli.io.env))
+  if (chosen !== undefined) return chosen
+  throw new InvalidInputError(
+    `There are several clusters: ${names.join(', ')}`,
+    [],
+    'Name one as an argument, with --cluster, or in HOLDFAST_CLUSTER.',
+  )
 }
 
 async function operate<T>(cli: Cli, options: CommonOptions, action: (operation: Operation) => Promise<T>) {
@@ -179,18 +197,6 @@ const noClusters = (store: StateStore) =>
     remedy: 'Create one with `holdfast up`.',
     exitCode: 2,
   })
-
-/** Home and cache. Under sudo, folders created in the caller's home belong to the caller. */
-function ownedHome({ env, userHome, caller }: Io): Home {
-  const missing = Object.values(homeFolders(env, userHome)).flatMap(missingFrom)
-  const home = resolveHome(env, userHome)
-  makeCache(home)
-  if (caller) for (const path of missing) chownSync(path, caller.uid, caller.gid)
-  return home
-}
-
-const missingFrom = (path: string): string[] =>
-  existsSync(path) ? [] : [path, ...missingFrom(dirname(path))]
 
 const hubFence = async (): Promise<RestoreHooks> =>
   (await import('../features/fleet/operations/restored-hub.ts')).hubFence

@@ -4,6 +4,7 @@ import type { ClusterFlags, FlagsResult } from '../spec/flags.ts'
 import { namesOf, type Source } from '../spec/input.ts'
 import type { Declaration } from '../spec/types.ts'
 import type { HostRoute } from '../spec/validate-ranges.ts'
+import { runsHere } from './become-root.ts'
 import type { Cli } from './context.ts'
 
 export interface DeclaredInput {
@@ -11,11 +12,6 @@ export interface DeclaredInput {
   /** Warnings, and errors that only prevent the change from being carried out. */
   problems: Problem[]
 }
-
-/** The registry loads the schemas, which would slow down `--help`. */
-const runsHere = async (declaration: Declaration | undefined): Promise<boolean> =>
-  declaration !== undefined &&
-  (await import('../clouds/registry.ts')).runsOnThisHost(declaration.cluster.spec)
 
 /** @throws InvalidInputError with every problem in the flags */
 export async function declareFromFlags(cli: Cli, flags: ClusterFlags): Promise<DeclaredInput> {

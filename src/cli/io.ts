@@ -41,6 +41,13 @@ export interface Io {
   onInterrupt(callback: () => void): () => void
   /** Ends the process immediately. */
   exit(code: number): never
+  /** Calls back when the process ends, unless a signal kills it. */
+  onExit?: (callback: () => void) => void
+  /**
+   * Starts the whole command again with sudo, so call it before anything is changed or printed. Returns only if sudo does
+   * not work. Missing for root, and if sudo must not be used.
+   */
+  becomeRoot?: (() => void) | undefined
   /** Reads facts about this machine. Tests pass their own. */
   probes?: Probes
 }
@@ -142,6 +149,7 @@ export function processIo(): Io {
       }
     },
     exit: (code) => process.exit(code),
+    onExit: (callback) => void process.once('exit', callback),
   }
 }
 

@@ -41,7 +41,11 @@ async function filesAt(cli: Cli, name: string): Promise<string[]> {
 
 /** Stops at the limit, because a pipe or a device may never end. */
 async function readBytes(cli: Cli, file: string, limitBytes: number): Promise<Buffer> {
-  const stream: Readable = file === '-' ? process.stdin : createReadStream(resolve(cli.io.cwd, file))
+  const path = resolve(cli.io.cwd, file)
+  // sudo closes the descriptors that /dev/fd has, even those of files.
+  if (file === '-' || path.startsWith('/dev/') || !(await stat(path).catch(() => undefined))?.isFile())
+    cli.hasReadPipe = true
+  const stream: Readable = file === '-' ? process.stdin : createReadStream(path)
   const chunks: Buffer[] = []
   let sizeBytes = 0
   try {

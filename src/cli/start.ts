@@ -1,3 +1,4 @@
+import { becomeRootWith } from './become-root.ts'
 import { exitCodes } from './exit-codes.ts'
 import { processIo } from './io.ts'
 import { runCli } from './run.ts'
@@ -7,7 +8,9 @@ import { runCli } from './run.ts'
 // If nothing is left to wait for before the command has ended, Node exits with this.
 process.exitCode = exitCodes.failed
 
-void runCli(process.argv.slice(2), processIo()).then((exitCode) => {
+const [argv, io] = [process.argv.slice(2), processIo()]
+
+void runCli(argv, { ...io, becomeRoot: becomeRootWith(argv, io) }).then((exitCode) => {
   process.exitCode = exitCode
   // Idle keep-alive connections must not delay the exit.
   process.stdout.write('', () => process.stderr.write('', () => process.exit()))

@@ -64,6 +64,7 @@ export async function runCommand(
       ...(settings.state ? { HOLDFAST_STATE_STORE: settings.state } : {}),
       KUBECONFIG: settings.kubeconfig || join(scratch, 'kubeconfig'),
       HOLDFAST_PROGRESS: 'json',
+      HOLDFAST_SUDO: '0',
     }
     const { exitCode, out, error, rest } = await runProcess(words, env, { signal, onEvent })
     if (!error && (exitCode === 0 || (resultCodes.includes(exitCode ?? 0) && out !== ''))) return out

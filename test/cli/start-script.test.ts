@@ -96,6 +96,9 @@ describe('the start script', () => {
     expect(called('holdfast')).toBe('holdfast')
     const asRoot = process.getuid?.() === 0
     expect(called('./holdfast', { SUDO_USER: 'me' })).toBe(asRoot ? 'sudo ./holdfast' : './holdfast')
+    expect(called(join(project, 'holdfast'), { SUDO_USER: 'me', HOLDFAST_CALLED_AS: './holdfast' })).toBe(
+      './holdfast',
+    )
   })
 
   test.runIf(process.getuid?.() === 0)(
@@ -111,6 +114,16 @@ describe('the start script', () => {
       expect(existsSync(join(project, 'node_modules/.cache'))).toBe(false)
     },
   )
+
+  test('names what sudo has to run: itself, or the executable that unpacked it', () => {
+    writeFileSync(join(base, 'node'), '#!/bin/sh\nprintf "%s" "$HOLDFAST_SCRIPT"\n', { mode: 0o755 })
+    const env = { ...environment(), HOLDFAST_EXECUTABLE: '/opt/holdfast-linux' }
+
+    expect(start(['up'])).toBe(join(project, 'holdfast'))
+    expect(execFileSync(join(project, 'holdfast'), ['up'], { encoding: 'utf8', env })).toBe(
+      '/opt/holdfast-linux',
+    )
+  })
 
   test('installs nothing on a TAB', () => {
     expect(start(['__complete', ''])).toBe('')

@@ -35,6 +35,7 @@ export function registerBackup(program: CliCommand, cli: Cli): void {
     .withOutput()
     .run(async (options, argument?: string) => {
       const name = cli.givenName(argument, options) ?? (await cli.clusterName(argument, options))
+      await cli.becomeRootFor(name, options)
       const { listBackups } = await import('../../operations/backups/backups.ts')
       printBackups(cli, options, await cli.operate(options, (operation) => listBackups(operation, name)))
     })

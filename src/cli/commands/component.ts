@@ -86,7 +86,9 @@ const completing = (argument: Argument): Argument =>
 async function parseWords(cli: Cli, words: readonly string[], options: CommonOptions) {
   const word = words.find((one) => !isComponent(one) && one !== 'etcd')
   const name = word !== undefined && (await isCluster(cli, word, options)) ? word : undefined
-  return { names: known(words.filter((one) => one !== name)), cluster: cli.givenName(name, options) }
+  const [names, cluster] = [known(words.filter((one) => one !== name)), cli.givenName(name, options)]
+  await cli.becomeRootFor(cluster, options)
+  return { names, cluster }
 }
 
 async function isCluster(cli: Cli, word: string, options: CommonOptions): Promise<boolean> {

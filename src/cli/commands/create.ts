@@ -4,6 +4,7 @@ import { apiRecord } from '../../spec/aws.ts'
 import type { ClusterFlags } from '../../spec/flags.ts'
 import { namesOf } from '../../spec/input.ts'
 import { nameMismatch } from '../../state/declared.ts'
+import { runsHere } from '../become-root.ts'
 import type { CliCommand } from '../command.ts'
 import { type Cli, type CommonOptions, kopsClusterName } from '../context.ts'
 import { type DeclaredInput, declareFromFlags, declareFromSources } from '../declare.ts'
@@ -142,6 +143,7 @@ export async function declareAndShow(
   options: CreateOptions,
 ): Promise<void> {
   if (options.dryRun) return showDeclaration(cli, declared, options)
+  if (await runsHere(declared.declaration)) cli.becomeRoot()
   const { createCluster } = await import('../../operations/cluster/create.ts')
   const { planCluster } = await import('../../operations/cluster/plan.ts')
   const { applyCluster } = await import('../../operations/cluster/apply.ts')

@@ -35,6 +35,7 @@ export function registerDelete(program: CliCommand, cli: Cli): void {
           'Use `holdfast delete cluster NAME --yes`.',
         )
       }
+      await cli.becomeRootFor(name, options)
       const { deleteCluster, planDeletion, unkeptData } = await import('../../operations/cluster/delete.ts')
       const { keepVolumes: keepsVolumes } = options
       const plan = async (operation: Operation): Promise<ShownPlan> => ({
@@ -89,6 +90,7 @@ function registerDeleteInstance(remove: CliCommand, cli: Cli): void {
   ).run(async (options: ChangeFlags, id: string) => {
     const { findMachine } = await import('../../operations/machines/machines.ts')
     const given = cli.givenName(undefined, options)
+    await cli.becomeRootFor(given, options)
     const { cluster, machine } = await cli.operate(options, (operation) => findMachine(operation, id, given))
     await planOrChange(cli, options, {
       cluster,

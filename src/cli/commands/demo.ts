@@ -23,6 +23,7 @@ Examples:
     .addOption(egressOption())
     .option('--yes', 'allow killing masters of an existing cluster')
     .run(async (options: DemoOptions, argument?: string) => {
+      cli.becomeRoot()
       const { demoName, runDemo } = await import('../demo.ts')
       const passed = await runDemo(cli, cli.namedHere(argument, options) ?? demoName, options)
       cli.exitCode = passed ? exitCodes.ok : exitCodes.failed

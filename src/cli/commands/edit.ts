@@ -94,6 +94,7 @@ Examples:
     .addOption(ignoreOption())
     .withOutput()
     .run(async (options: CommonOptions & FileOptions) => {
+      await cli.becomeRootFor(cli.givenName(undefined, options), options)
       const sources = await readSources(cli, options.filename ?? [])
       const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
       const { importer } = await import('../../features/importers/translate.ts')

@@ -45,6 +45,7 @@ async function selectedCluster(cli: Cli, options: CommonOptions): Promise<string
 
 async function kubectlFor(cli: Cli, options: CommonOptions) {
   const name = await selectedCluster(cli, options)
+  await cli.becomeRootFor(name, options)
   const [{ adminKubeconfigFile }, { kubectlBinary }, { pastProxy, throughProxy }] = await Promise.all([
     import('../../operations/access/export-kubeconfig.ts'),
     import('../../operations/access/kubectl.ts'),

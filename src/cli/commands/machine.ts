@@ -25,9 +25,11 @@ Examples:
     .addOption(new Option('--tail <lines>', 'number of lines').argParser(wholeNumber).default(200))
     .run(async (options: LogsOptions, machine: string) => {
       const { logsCommand } = await import('../../operations/machines/logs.ts')
+      const cluster = cli.givenName(undefined, options)
+      await cli.becomeRootFor(cluster, options)
       const log = await cli.operate(options, (operation) =>
         logsCommand(operation, machine, {
-          cluster: cli.givenName(undefined, options),
+          cluster,
           component: options.component ?? 'agent',
           follow: options.follow === true,
           tailLines: options.tail,
@@ -48,9 +50,11 @@ export function registerShell(program: CliCommand, cli: Cli): void {
     .passThroughOptions()
     .run(async (options, machine: string, words: string[]) => {
       const { shellCommand } = await import('../../operations/machines/machines.ts')
+      const cluster = cli.givenName(undefined, options)
+      await cli.becomeRootFor(cluster, options)
       const command = await cli.operate(options, (operation) =>
         shellCommand(operation, machine, {
-          cluster: cli.givenName(undefined, options),
+          cluster,
           // Everything after `--` is the command, without the `--` itself.
           command: words[0] === '--' ? words.slice(1) : words,
         }),

@@ -26,6 +26,7 @@ export function registerUi(program: CliCommand, cli: Cli): void {
     .option('--read-only', 'hide the buttons, and refuse their actions')
     .run(async (options: UiOptions, argument?: string) => {
       const named = cli.givenName(argument, options) && (await cli.clusterName(argument, options))
+      if (!named) await cli.becomeRootFor(undefined, options)
       const [{ openClusters }, { openFleets }, { servePage }] = await Promise.all([
         import('../../features/web/clusters.ts'),
         import('../../features/web/fleets.ts'),

@@ -29,6 +29,7 @@ Examples:
     .addOption(waitOption('how long to wait until it works', 600_000, '10m'))
     .run(async (options: UpOptions, argument?: string) => {
       const name = cli.givenName(argument, options) ?? 'holdfast'
+      cli.becomeRoot()
       const result = await bringUp(cli, name, options)
       cli.io.out(nextCommands(cli, name, result))
     })

@@ -18,7 +18,7 @@ let computer: OtherComputer
 let settingsBefore: string
 
 const run = async (script: string): Promise<string> => (await computer.run(script)).trim()
-const holdfast = (words: string): Promise<string> => computer.run(`sudo ./holdfast ${words}`, 480_000)
+const holdfast = (words: string): Promise<string> => computer.run(`./holdfast ${words}`, 480_000)
 
 async function masters(): Promise<string[]> {
   const nodes = await holdfast(
@@ -57,9 +57,9 @@ afterAll(async () => {
   await onHost('rm', '-rf', '--one-file-system', dir)
 })
 
-test('without sudo, one line says that root is needed', async () => {
+test('where sudo must not be used, one line says that root is needed', async () => {
   const said = await run(
-    'HOLDFAST_HOME=~/plain HOLDFAST_CACHE=~/plain ./holdfast up try 2>&1 || echo "exit $?"',
+    'HOLDFAST_SUDO=0 HOLDFAST_HOME=~/plain HOLDFAST_CACHE=~/plain ./holdfast up try 2>&1 || echo "exit $?"',
   )
 
   expect(said).toMatch(/^Error: The local cloud needs root[^\n]*\nexit 2$/)
@@ -68,10 +68,7 @@ test('without sudo, one line says that root is needed', async () => {
 test('up works with another libc, under systemd, behind a VPN and with the cache on another mount', async () => {
   expect(await run('. /etc/os-release; echo $VERSION_ID $(ps -o comm= -p 1)')).toBe('13 systemd')
 
-  await computer.run(
-    `export HTTPS_PROXY='${proxy}'; sudo --preserve-env ./holdfast up try --workers 0`,
-    540_000,
-  )
+  await computer.run(`export HTTPS_PROXY='${proxy}'; ./holdfast up try --workers 0`, 540_000)
 
   expect(await masters()).toHaveLength(3)
 })

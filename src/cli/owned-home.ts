@@ -1,0 +1,35 @@
+import { chownSync, existsSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { type Home, homeFolders, makeCache, resolveHome } from '../base/system/home.ts'
+import { inheritOwner } from '../base/system/owner.ts'
+import type { Io } from './io.ts'
+
+/** Home and cache. Under sudo they belong to the caller, whose other commands need no root. */
+export function ownedHome({ env, userHome, caller, onExit }: Io): Home {
+  const missing = Object.values(homeFolders(env, userHome)).flatMap(missingFrom)
+  const home = resolveHome(env, userHome)
+  makeCache(home)
+  if (caller) for (const path of missing) chownSync(path, caller.uid, caller.gid)
+  onExit?.(() => {
+    handOverHome(home.dir)
+    handOverCache(home.cache)
+  })
+  return home
+}
+
+const missingFrom = (path: string): string[] =>
+  existsSync(path) ? [] : [path, ...missingFrom(dirname(path))]
+
+/** `local` stays root's, because it has the machines' disks. So do running copies of snapshots below `open`. */
+function handOverHome(dir: string): void {
+  for (const name of ['store', 'credentials', 'backups', 'backup.key', 'backup.pub', 'drills', 'ssh'])
+    inheritOwner(join(dir, name))
+  for (const name of ['open', 'images']) inheritOwner(join(dir, name), 0)
+}
+
+/** The owner can then add to the cache. The assets themselves keep their owners, because machines see those. */
+export function handOverCache(cache: string): void {
+  for (const name of ['agent', 'downloads', 'locks', 'machines']) inheritOwner(join(cache, name))
+  inheritOwner(join(cache, 'assets'), 1)
+  for (const name of ['damaged', 'outdated']) inheritOwner(join(cache, name), 0)
+}

@@ -1,0 +1,82 @@
+import { spawnSync } from 'node:child_process'
+import { mkdtempSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { isatty } from 'node:tty'
+
+/** Root gets only these of the caller's variables. Others, such as PATH and NODE_OPTIONS, would choose what root runs. */
+const passedOn = [
+  // Root must not run a release that the user has unpacked.
+  /^HOLDFAST_(?!RELEASES$)\w+$/,
+  /^(KOPS|AWS)_\w+$/,
+  /^(https?|no)_proxy$/i,
+  /^(KUBECONFIG|NODE_EXTRA_CA_CERTS|SSL_CERT_FILE|SSL_CERT_DIR|EDITOR|VISUAL|NO_COLOR|CI)$/,
+]
+
+const goTimeoutMs = 10_000
+
+/** What root gets in addition to the environment that sudo sets. */
+export interface RootEnvironment {
+  variables: NodeJS.ProcessEnv
+  /** They come first on the PATH. */
+  folders: string[]
+}
+
+/** Whether Holdfast may try sudo. Only the local cloud needs root, and it runs only on Linux. */
+export const maySudo = (env: NodeJS.ProcessEnv): boolean =>
+  process.platform === 'linux' && process.geteuid?.() !== 0 && env['HOLDFAST_SUDO'] !== '0'
+
+/**
+ * Whether sudo lets this user run commands as root. It asks for a password only on a terminal.
+ * @param explain tells the user why. Called before sudo asks, or once it is clear that it works without asking.
+ */
+export function sudoWorks(env: NodeJS.ProcessEnv, explain: () => void): boolean {
+  const silent = spawnSync('sudo', ['-n', 'true'], { env, stdio: 'ignore' })
+  if (silent.error || (silent.status !== 0 && !isatty(2))) return false
+  explain()
+  if (silent.status === 0) return true
+  return spawnSync('sudo', ['true'], { env, stdio: ['ignore', 'ignore', 'inherit'] }).status === 0
+}
+
+/** The caller's settings, and the caller's Go, which builds what cannot be downloaded. */
+export function rootEnvironment(env: NodeJS.ProcessEnv): RootEnvironment {
+  const named = Object.entries(env).filter(([name]) => passedOn.some((pattern) => pattern.test(name)))
+  // Outside of any module, because a module may ask for another version.
+  const go = spawnSync('go', ['env', 'GOROOT', 'GOPROXY', 'GOSUMDB'], {
+    env,
+    cwd: '/',
+    encoding: 'utf8',
+    timeout: goTimeoutMs,
+  })
+  const [goRoot, GOPROXY, GOSUMDB] = go.status === 0 ? go.stdout.split('\n') : []
+  return {
+    variables: { ...Object.fromEntries(named), GOPROXY, GOSUMDB },
+    folders: goRoot ? [join(goRoot, 'bin')] : [],
+  }
+}
+
+/**
+ * Replaces this process with `command` under sudo, which then has its terminal, its signals and its exit code.
+ *
+ * sudo logs the values of variables that `--preserve-env` names, and a proxy's URL may contain a password. So they go
+ * through a private file, which root removes before it runs the command.
+ */
+export function execAsRoot(command: readonly string[], { variables, folders }: RootEnvironment): never {
+  const folder = mkdtempSync(join(tmpdir(), 'holdfast-sudo-'))
+  const script = join(folder, 'run')
+  const lines = [
+    `rm -r -- ${quote(folder)}`,
+    ...Object.entries(variables).flatMap(([name, value]) =>
+      value === undefined ? [] : `export ${name}=${quote(value)}`,
+    ),
+    `export PATH=${[...folders.map(quote), '"$PATH"'].join(':')}`,
+    'exec "$@"',
+  ]
+  writeFileSync(script, `${lines.join('\n')}\n`, { mode: 0o600 })
+  const sudo = isatty(2) ? ['sudo'] : ['sudo', '-n']
+  // execve does not search the PATH, and env does.
+  process.execve?.('/usr/bin/env', ['env', ...sudo, '/bin/sh', script, ...command])
+  throw new Error(`Node.js ${process.version} cannot replace its process`)
+}
+
+const quote = (word: string): string => `'${word.replaceAll("'", `'\\''`)}'`
