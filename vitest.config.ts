@@ -1,6 +1,11 @@
 import { defineConfig } from 'vitest/config'
+import { useTestEnvironment } from './scripts/test-environment.ts'
 import { areas, soakOnly } from './test/areas.ts'
 import { InOrder } from './test/e2e/support/in-order.ts'
+
+useTestEnvironment()
+// Commands that a user's tests start must not become root.
+process.env['HOLDFAST_SUDO'] = '0'
 
 /** They run whole commands, or start processes and servers, but need no machines. */
 const integration = [

@@ -8,6 +8,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { resolveHome } from '../src/base/system/home.ts'
 import { removeLeftovers } from './leftovers.ts'
+import { useTestEnvironment } from './test-environment.ts'
+
+useTestEnvironment()
 
 /** The process that made the folder: its number is in the name, or in a file `owner`. */
 function ownerOf(name: string): string | undefined {

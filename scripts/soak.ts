@@ -1,6 +1,7 @@
 /** `npm run soak -- AREA… [vitest's options]`. Without an area it runs all of them, one after the other. */
 import { spawnSync } from 'node:child_process'
 import { areas } from '../test/areas.ts'
+import { useTestEnvironment } from './test-environment.ts'
 
 const words = process.argv.slice(2)
 const firstOption = words.findIndex((word) => word.startsWith('-'))
@@ -18,6 +19,7 @@ if (unknown.length > 0) {
   process.exit(2)
 }
 
+useTestEnvironment()
 for (const words of [['src/cli/main.ts', 'assets', 'fetch'], ['scripts/install-for-tests.ts']]) {
   if (spawnSync(process.execPath, words, { stdio: 'inherit' }).status !== 0) process.exit(1)
 }

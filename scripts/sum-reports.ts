@@ -1,5 +1,5 @@
 /**
- * Summarizes the reports of `scripts/test.sh`: the slowest files, failures and their reasons, and `N passed, N failed`
+ * Summarizes the reports of `scripts/test.ts`: the slowest files, failures and their reasons, and `N passed, N failed`
  * as the last line. Logs are often cut to their last lines, so failures come last and are short.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
@@ -43,7 +43,14 @@ const files: TestFile[] = []
 
 for (const file of readdirSync(folder).filter((name) => name.endsWith('.status'))) {
   const name = file.slice(0, -'.status'.length)
-  const ok = readFileSync(join(folder, file), 'utf8').trim() === 'passed'
+  const status = readFileSync(join(folder, file), 'utf8').trim()
+  if (status.startsWith('skipped')) {
+    failures.push(`${name} ${status}`)
+    // A green run there has to mean that everything ran.
+    if (process.env['CI']) failed += 1
+    continue
+  }
+  const ok = status === 'passed'
   const path = join(folder, `${name}.json`)
   const failedBefore = failed
   if (existsSync(path)) {

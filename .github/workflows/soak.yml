@@ -47,8 +47,8 @@ jobs:
       # The area `computers` runs the checkout as another user.
       - run: chmod o+x "$HOME"
       - name: Install what the tests need
-        run: sudo apt-get update && sudo apt-get install --yes python3-venv && ./holdfast --install-only
+        run: ./holdfast --install-only
       - name: Run the area as root
-        run: sudo env -u SUDO_USER -u SUDO_UID -u SUDO_GID "PATH=$PATH" npm run soak -- "$AREA"
+        run: sudo env "PATH=$PATH" npm run soak -- "$AREA"
         env:
           AREA: ${{ matrix.area }}

@@ -14,7 +14,7 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  # What a new user does: a fresh clone, an empty cache, and sudo.
+  # What a new user does: the README's command as a user with sudo, in a fresh clone with an empty cache.
   demo:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -23,14 +23,14 @@ jobs:
         with:
           persist-credentials: false
       - name: Run the demo
-        run: sudo env "PATH=$PATH" ./holdfast demo
+        run: ./holdfast demo
       - name: Show what the machines are waiting for
         if: failure()
         run: |
-          sudo ./holdfast get machines demo || true
+          ./holdfast get machines demo || true
           sudo tail -n 200 ~/.local/share/holdfast/local/cloud.log
       - name: Delete the cluster
-        run: sudo ./holdfast delete cluster demo --yes
+        run: ./holdfast delete cluster demo --yes
 
   test:
     runs-on: ubuntu-24.04
@@ -48,7 +48,5 @@ jobs:
         with:
           go-version: "1.26"
           cache: false
-      - name: Install what the tests need
-        run: sudo apt-get update && sudo apt-get install --yes python3-venv
-      - name: Run the tests as root
-        run: sudo env -u SUDO_USER -u SUDO_UID -u SUDO_GID "PATH=$PATH" npm test
+      - name: Run the tests
+        run: npm test

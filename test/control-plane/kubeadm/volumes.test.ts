@@ -73,7 +73,8 @@ test.each<[string, string, string?]>([
   expect(readFileSync(join(other, log), 'utf8')).toBe('events of b')
 })
 
-test('also if the present master has rotated its log away', async () => {
+// The new file belongs to root.
+test.runIf(process.getuid?.() === 0)('also if the present master has rotated its log away', async () => {
   const { other, plan } = twoHosts()
 
   await plan(auditing, log, 'FileOrCreate')

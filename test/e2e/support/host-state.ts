@@ -18,17 +18,19 @@ export interface HostState {
 
 export function hostState(): HostState {
   const place: Place = { base, prefix: home().prefix }
+  const compared = (lines: readonly string[]): string[] =>
+    comparedLines(lines, place, Boolean(process.env['CI']))
   return {
-    mounts: others(
+    mounts: compared(
       readFileSync('/proc/self/mounts', 'utf8')
         .split('\n')
         .map((line) => line.split(' ').slice(0, 3).join(' ')),
     ),
-    loops: others(run('losetup', '--noheadings', '--list', '--output', 'BACK-FILE')),
-    links: others(run('ip', '-o', 'link').map((line) => line.split(':')[1]?.trim().split('@')[0] ?? '')),
-    routes: others(['-4', '-6'].flatMap((family) => run('ip', family, 'route', 'show', 'table', 'all'))),
+    loops: compared(run('losetup', '--noheadings', '--list', '--output', 'BACK-FILE')),
+    links: compared(run('ip', '-o', 'link').map((line) => line.split(':')[1]?.trim().split('@')[0] ?? '')),
+    routes: compared(['-4', '-6'].flatMap((family) => run('ip', family, 'route', 'show', 'table', 'all'))),
     // Counters change with every packet that anybody sends.
-    rules: others([...nftRules(), ...run('iptables', '-S')]),
+    rules: compared([...nftRules(), ...run('iptables', '-S')]),
     groups: groupsOf(place),
     processes: processesOf(place).map(({ words }) => words),
     home: existsSync(homeFolder) ? readdirSync(homeFolder, { recursive: true, encoding: 'utf8' }).sort() : [],
@@ -44,18 +46,19 @@ function nftRules(): string[] {
 }
 
 /**
- * Without what other homes and other tests on this host do meanwhile: their prefix or their folder is in
- * the line. A line that names neither stays, whoever made it.
+ * The lines that name the tests' prefix or folder. Containers, snaps and VPNs change the others at any time.
+ * @param isDedicated nothing else runs on this host, so lines that name no other home or test count too
  */
-function others(lines: readonly string[]): string[] {
-  const { prefix } = home()
-  return lines
-    .filter((line) => line.trim() !== '')
-    .filter((line) => {
-      const foreign = [...line.matchAll(/hf-[0-9a-f]{6}/g)].some(([found]) => found !== prefix)
-      return !foreign && (!line.includes(`${tmpdir()}/`) || line.includes(base))
-    })
-    .sort()
+export function comparedLines(lines: readonly string[], place: Place, isDedicated: boolean): string[] {
+  const isOwn = (line: string): boolean => line.includes(place.prefix) || line.includes(`${place.base}/`)
+  const isForeign = (line: string): boolean => /hf-[0-9a-f]{6}/.test(line) || line.includes(`${tmpdir()}/`)
+  return (
+    lines
+      .filter((line) => isOwn(line) || (isDedicated && line.trim() !== '' && !isForeign(line)))
+      // `ip` prints how long a route from a router advertisement remains.
+      .map((line) => line.replace(/ expires -?\d+sec/, ''))
+      .sort()
+  )
 }
 
 function run(command: string, ...words: string[]): string[] {

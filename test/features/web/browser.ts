@@ -1,14 +1,16 @@
-import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import axe from 'axe-core'
 import { chromium } from 'playwright-core'
-import { afterAll, beforeAll, expect, onTestFinished } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, TestRunner } from 'vitest'
+import { findBrowser } from './find-browser.ts'
 
 /** Chromium would otherwise call its makers. */
 const args = ['--disable-gpu', '--disable-quic', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1']
 
-export function launchBrowser() {
-  const executablePath = execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim()
+const noBrowser = 'neither Chrome nor Chromium is installed'
+
+export function launchBrowser(executablePath = findBrowser()) {
+  if (!executablePath) throw new Error(noBrowser)
   return chromium.launch({ executablePath, args })
 }
 
@@ -28,14 +30,19 @@ export async function openTab(browser, url: string, { allowsErrors = false, ...o
   return { page, errors }
 }
 
-/** Real Chromium for the tests of one file. @returns a function that opens a tab, which must end without console errors */
+/**
+ * Real Chromium for the tests of one file. Without one, tests that open a tab are skipped.
+ * @returns a function that opens a tab, which must end without console errors
+ */
 export function useBrowser() {
-  let browser: Awaited<ReturnType<typeof launchBrowser>>
+  let browser: Awaited<ReturnType<typeof launchBrowser>> | undefined
   beforeAll(async () => {
-    browser = await launchBrowser()
+    const found = findBrowser()
+    if (found) browser = await launchBrowser(found)
   })
   afterAll(() => browser?.close())
   return async (url: string, options = {}) => {
+    if (!browser) TestRunner.getCurrentTest()?.context.skip(noBrowser)
     const { page, errors } = await openTab(browser, url, options)
     onTestFinished(async () => {
       await page.context().close()
