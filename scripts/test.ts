@@ -67,10 +67,19 @@ function folderOf(program: string): string | undefined {
 function continueAsRoot(): never {
   const { variables, folders } = rootEnvironment(env)
   // How npm and pip reach their registries. Their caches stay root's own.
-  const registries = /^(npm_config_registry|PIP_((EXTRA_)?INDEX_URL|CERT|FIND_LINKS))$/i
+  const registries = /^(npm_config_(registry|userconfig|(https_|no)?proxy|cafile)|PIP_(?!CACHE_DIR)\w+)$/i
   const settings = Object.fromEntries(Object.entries(env).filter(([name]) => registries.test(name)))
+  const pipFile = ['.config/pip/pip.conf', '.pip/pip.conf']
+    .map((one) => join(homedir(), one))
+    .find(existsSync)
   execAsRoot([process.execPath, import.meta.filename, reports], {
-    variables: { ...variables, ...settings, HOLDFAST_CACHE: cache, TMPDIR: tmpdir() },
+    variables: {
+      ...variables,
+      PIP_CONFIG_FILE: pipFile,
+      ...settings,
+      HOLDFAST_CACHE: cache,
+      TMPDIR: tmpdir(),
+    },
     folders: [
       join(dirname(import.meta.dirname), 'node_modules/.bin'),
       ...folders,

@@ -1,6 +1,7 @@
 import { askForMfaCodesWith } from '../base/aws/credentials.ts'
 import { HoldfastError, InvalidInputError } from '../base/errors.ts'
 import type { Home } from '../base/system/home.ts'
+import { workFor } from '../base/system/owner.ts'
 import type { Cluster, Operation, RestoreHooks } from '../operations/operation.ts'
 import type { StateStore } from '../state/store/store.ts'
 import { isLocal } from './become-root.ts'
@@ -71,6 +72,7 @@ export const storeOf = (env: Io['env']): string | undefined =>
 export const kopsClusterName = (env: Io['env']): string | undefined => env['KOPS_CLUSTER_NAME'] || undefined
 
 export function createCli(given: Io): Cli {
+  workFor(given.caller?.uid ?? 0)
   const io = withCommandName(given)
   askForMfaCodesWith(io.ask)
   let home: Home | undefined

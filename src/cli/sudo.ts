@@ -1,8 +1,7 @@
 import { spawnSync } from 'node:child_process'
-import { mkdtempSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { isatty } from 'node:tty'
+import { closeSync, mkdtempSync, openSync, writeFileSync } from 'node:fs'
+import { homedir, tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
 
 /** Root gets only these of the caller's variables. Others, such as PATH and NODE_OPTIONS, would choose what root runs. */
 const passedOn = [
@@ -10,6 +9,7 @@ const passedOn = [
   /^HOLDFAST_(?!RELEASES$)\w+$/,
   /^(KOPS|AWS)_\w+$/,
   /^(https?|no)_proxy$/i,
+  /^(GOTOOLCHAIN|GONOSUMDB|NETRC)$/,
   /^(KUBECONFIG|NODE_EXTRA_CA_CERTS|SSL_CERT_FILE|SSL_CERT_DIR|EDITOR|VISUAL|NO_COLOR|CI)$/,
 ]
 
@@ -26,13 +26,23 @@ export interface RootEnvironment {
 export const maySudo = (env: NodeJS.ProcessEnv): boolean =>
   process.platform === 'linux' && process.geteuid?.() !== 0 && env['HOLDFAST_SUDO'] !== '0'
 
+/** sudo asks for the password there, also if the output goes to a pipe. */
+function hasTerminal(): boolean {
+  try {
+    closeSync(openSync('/dev/tty', 'r'))
+    return true
+  } catch {
+    return false
+  }
+}
+
 /**
  * Whether sudo lets this user run commands as root. It asks for a password only on a terminal.
  * @param explain tells the user why. Called before sudo asks, or once it is clear that it works without asking.
  */
 export function sudoWorks(env: NodeJS.ProcessEnv, explain: () => void): boolean {
   const silent = spawnSync('sudo', ['-n', 'true'], { env, stdio: 'ignore' })
-  if (silent.error || (silent.status !== 0 && !isatty(2))) return false
+  if (silent.error || (silent.status !== 0 && !hasTerminal())) return false
   explain()
   if (silent.status === 0) return true
   return spawnSync('sudo', ['true'], { env, stdio: ['ignore', 'ignore', 'inherit'] }).status === 0
@@ -49,8 +59,17 @@ export function rootEnvironment(env: NodeJS.ProcessEnv): RootEnvironment {
     timeout: goTimeoutMs,
   })
   const [goRoot, GOPROXY, GOSUMDB] = go.status === 0 ? go.stdout.split('\n') : []
+  // Root's files in the user's own caches would break that user's builds.
+  const [GOCACHE, GOMODCACHE] = [env['GOCACHE'], env['GOMODCACHE']].map(
+    (one) => one && `${resolve(one)}-root`,
+  )
+  const inHome = {
+    SUDO_HOME: homedir(),
+    AWS_CONFIG_FILE: join(homedir(), '.aws/config'),
+    AWS_SHARED_CREDENTIALS_FILE: join(homedir(), '.aws/credentials'),
+  }
   return {
-    variables: { ...Object.fromEntries(named), GOPROXY, GOSUMDB },
+    variables: { ...inHome, ...Object.fromEntries(named), GOPROXY, GOSUMDB, GOCACHE, GOMODCACHE },
     folders: goRoot ? [join(goRoot, 'bin')] : [],
   }
 }
@@ -73,7 +92,7 @@ export function execAsRoot(command: readonly string[], { variables, folders }: R
     'exec "$@"',
   ]
   writeFileSync(script, `${lines.join('\n')}\n`, { mode: 0o600 })
-  const sudo = isatty(2) ? ['sudo'] : ['sudo', '-n']
+  const sudo = hasTerminal() ? ['sudo'] : ['sudo', '-n']
   // execve does not search the PATH, and env does.
   process.execve?.('/usr/bin/env', ['env', ...sudo, '/bin/sh', script, ...command])
   throw new Error(`Node.js ${process.version} cannot replace its process`)

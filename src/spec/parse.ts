@@ -1,9 +1,9 @@
-import { homedir } from 'node:os'
 import { dirname, resolve } from 'node:path'
 import type { z } from 'zod'
 import type { Problem } from '../base/errors.ts'
 import { error } from '../base/errors.ts'
 import { isObject } from '../base/shape.ts'
+import { expandHome } from '../base/system/home.ts'
 import { clusterWithDefaults, type DefaultsContext, groupWithDefaults } from './defaults.ts'
 import type { Source } from './input.ts'
 import { nearest } from './nearest.ts'
@@ -235,7 +235,7 @@ function resolveFolders(value: unknown, file: string): void {
   const charts = valueAt(value, ['spec', 'charts'])
   for (const chart of Array.isArray(charts) ? charts.filter(isObject) : [])
     if (typeof chart.folder === 'string' && chart.folder !== '')
-      chart.folder = resolve(dirname(file), chart.folder.replace(/^~(?=\/)/, homedir))
+      chart.folder = resolve(dirname(file), expandHome(chart.folder))
 }
 
 function read<Input>(

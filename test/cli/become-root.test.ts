@@ -118,6 +118,8 @@ describe.runIf(process.platform === 'linux')('a user’s `up`, with a stand-in f
     return spawnSync(process.execPath, [main, 'up', 'try', '--zones', 'a,b,c'], {
       cwd: cli.cwd,
       encoding: 'utf8',
+      // Without a terminal, also when a person runs this test.
+      detached: true,
       env: {
         PATH: `${cli.cwd}:/usr/bin:/bin`,
         HOME: cli.cwd,
@@ -131,7 +133,12 @@ describe.runIf(process.platform === 'linux')('a user’s `up`, with a stand-in f
   }
 
   test('runs again with its arguments, settings and Go, and ends with that exit code', () => {
-    const { status, stdout, stderr } = up({ https_proxy: secret, XDG_CACHE_HOME: '/caches', OTHER: 'x' })
+    const { status, stdout, stderr } = up({
+      https_proxy: secret,
+      XDG_CACHE_HOME: '/caches',
+      GOCACHE: '/big/go/',
+      OTHER: 'x',
+    })
 
     const [words, ...variables] = stdout.split('\n')
     expect(words).toBe('[up][try][--zones][a,b,c]')
@@ -141,7 +148,10 @@ describe.runIf(process.platform === 'linux')('a user’s `up`, with a stand-in f
         `HOLDFAST_HOME=${cli.cwd}/.local/share/holdfast`,
         'HOLDFAST_CACHE=/caches/holdfast',
         'HOLDFAST_CALLED_AS=./holdfast',
+        `AWS_CONFIG_FILE=${cli.cwd}/.aws/config`,
+        `SUDO_HOME=${cli.cwd}`,
         'GOPROXY=http://127.0.0.1:9',
+        'GOCACHE=/big/go-root',
         'PATH=/opt/my go/bin:/usr/bin:/bin',
       ]),
     )

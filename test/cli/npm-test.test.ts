@@ -33,6 +33,8 @@ function npmTest(uid: number, env: NodeJS.ProcessEnv = {}) {
     {
       cwd: cli.cwd,
       encoding: 'utf8',
+      // Without a terminal, also when a person runs this test.
+      detached: true,
       env: { PATH: bin, HOME: cli.cwd, TMPDIR: cli.cwd, ...env },
     },
   )
@@ -63,8 +65,9 @@ describe.runIf(process.platform === 'linux')('npm test', () => {
 
   test.runIf(process.geteuid?.() === 0)('a new cache in a user’s home belongs to that user', () => {
     chownSync(cli.cwd, 4_000_001, 4_000_001)
+    program(join(bin, 'getent'), `echo 'me:x:4000001:7::${cli.cwd}:/bin/sh'`)
 
-    npmTest(0)
+    npmTest(0, { SUDO_USER: 'caller', SUDO_UID: '4000001' })
 
     for (const folder of ['.cache', '.cache/holdfast'])
       expect(statSync(join(cli.cwd, folder)).uid).toBe(4_000_001)

@@ -1,6 +1,7 @@
 import { chownSync, globSync, lstatSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { workFor } from '../../src/base/system/owner.ts'
 import { openFileStore } from '../../src/state/store/file.ts'
 import { type TestCli, testCli } from './support.ts'
 
@@ -65,9 +66,21 @@ describe.runIf(process.geteuid?.() === 0)('root in a user’s folders', () => {
     expect(ofRoot()).toEqual(expect.arrayContaining(['home/backup.key', 'home/store/try/cluster.yaml']))
   })
 
+  test.each([undefined, caller])(
+    'gives no keys to the owner of a folder who has not called sudo',
+    async (one) => {
+      chownSync(cli.cwd, 4_000_009, 4_000_009)
+
+      await cli.run(['create', 'cluster', 'try', `--state=file://${cli.cwd}/state`], { caller: one })
+
+      expect(ofRoot()).toEqual(expect.arrayContaining(['state', 'state/try/cluster.yaml']))
+    },
+  )
+
   test('leaves the store usable at all times, because the local cloud writes there between commands', async () => {
     chownSync(cli.cwd, caller.uid, caller.gid)
     const store = openFileStore(join(cli.cwd, 'store'))
+    workFor(caller.uid)
 
     await store.put('try/seats/a', 'kept')
     await store.put('try/locks/b', 'deleted')

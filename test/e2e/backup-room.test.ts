@@ -40,7 +40,9 @@ test.each(['state', 'state/backups'] as const)('backups go on when they have fil
 
   for (let day = 1; day <= 16; day++) await backUp(day)
 
-  expect((await days()).slice(0, 8)).toEqual([16, 15, 14, 13, 12, 11, 10, 9])
+  const left = await days()
+  expect([left[0], left[1], left.at(-1)]).toEqual([16, 15, 1])
+  expect(left.length).toBeGreaterThanOrEqual(8)
 })
 
 test('none is deleted if other files have filled the disk', async () => {

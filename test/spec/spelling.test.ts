@@ -71,3 +71,9 @@ nodes: [{role: control-plane}, {role: worker, labels: {driver: 1.10}}]`)
   expect(documents[0].spec.apiServer.extraArgs).toEqual([{ name: 'emulated-version', value: '1.30' }])
   expect(documents.at(-1).spec.nodeLabels).toEqual({ driver: '1.10' })
 })
+
+test.each(['1.0', '0x1F', '+49301234'])('%s in a variable stays as it is written', (value) => {
+  const [{ spec }] = parsed(clusterWith(`apiServer: {extraEnvs: {a: ${value}}}`)).documents
+
+  expect(spec.apiServer.extraEnvs).toEqual([{ name: 'a', value }])
+})

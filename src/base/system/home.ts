@@ -33,6 +33,10 @@ export function homeFolders(env: NodeJS.ProcessEnv, userHome: () => string): { h
   }
 }
 
+/** Replaces a leading `~/` with the home of the user, who may have called sudo. */
+export const expandHome = (path: string): string =>
+  path.replace(/^~(?=\/)/, () => process.env['SUDO_HOME'] || homedir())
+
 /** Creates the home (0700) if it is missing. @throws HoldfastError `path-not-usable`. */
 export function resolveHome(env: NodeJS.ProcessEnv = process.env, userHome = homedir): Home {
   const { home, cache } = homeFolders(env, userHome)

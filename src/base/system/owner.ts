@@ -2,16 +2,23 @@ import { lchownSync, lstatSync, readdirSync, type Stats, statSync } from 'node:f
 import { dirname, join } from 'node:path'
 import { isErrno } from '../errors.ts'
 
+let user = 0
+
+/** Names the user on whose behalf this process runs as root. That user must be able to become root, as with sudo. */
+export function workFor(uid: number): void {
+  user = uid
+}
+
 /**
- * Gives root's files at `path` to the owner of the folder that contains `path`, so that root can work in a user's
- * folders without locking that user out. Does nothing unless this process is root, and follows no link at or below `path`.
+ * Gives root's files at `path` to that user, if the folder that contains `path` is theirs. So root can work in a user's
+ * folders without locking that user out, and nobody else gets a cluster's keys.
  * @param depth how many levels below `path` are included
  */
 export function inheritOwner(path: string, depth = Number.POSITIVE_INFINITY): void {
-  if (process.geteuid?.() !== 0) return
+  if (process.geteuid?.() !== 0 || user === 0) return
   ifPossible(() => {
     const owner = statSync(dirname(path))
-    if (owner.uid !== 0) give(path, owner, depth)
+    if (owner.uid === user) give(path, owner, depth)
   })
 }
 

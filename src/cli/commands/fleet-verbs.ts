@@ -1,7 +1,7 @@
-import { homedir } from 'node:os'
 import { resolve } from 'node:path'
 import { InvalidArgumentError, Option } from 'commander'
 import { InvalidInputError } from '../../base/errors.ts'
+import { expandHome } from '../../base/system/home.ts'
 import type { GivenFleet } from '../../features/fleet/operations/members.ts'
 import type { Consent } from '../../features/fleet/pins.ts'
 import type { CliCommand } from '../command.ts'
@@ -56,9 +56,7 @@ async function givenFleet({ io }: Cli, options: FleetOptions): Promise<GivenFlee
     .map((word) => /^([^=]*)(?:=([^#]*)(?:#(.*))?)?$/s.exec(word) ?? [])
   const kubeconfigs = (words ?? []).flatMap(([, member = '', file, context]) =>
     // A shell leaves `~` alone in the middle of a word.
-    file === undefined
-      ? []
-      : foreignMember(member, resolve(io.cwd, file.replace(/^~(?=\/)/, homedir())), context),
+    file === undefined ? [] : foreignMember(member, resolve(io.cwd, expandHome(file)), context),
   )
   const members = words?.map(([, member = '']) => member)
   return { hub, members, kubeconfigs: await Promise.all(kubeconfigs), downAfterMs, address, dnsZone }

@@ -5,6 +5,7 @@ import { messageOf } from '../../base/errors.ts'
 import { type ProgressEvent, type Report, withoutRepeats } from '../../base/events.ts'
 import { type Home, homeFolders, resolveHome } from '../../base/system/home.ts'
 import { hostLockFile, takeHostLock } from '../../base/system/host-lock.ts'
+import { workFor } from '../../base/system/owner.ts'
 import { version } from '../../base/version.ts'
 import { openStore } from '../../state/store/open.ts'
 import { operatorApi } from './api/operator.ts'
@@ -140,4 +141,8 @@ function boundedLog(path: string): (line: string) => void {
 }
 
 // Ends if the home has been removed.
-if (existsSync(homeFolders(process.env, homedir).home)) await main(resolveHome())
+if (existsSync(homeFolders(process.env, homedir).home)) {
+  const home = resolveHome()
+  workFor(statSync(home.dir).uid)
+  await main(home)
+}

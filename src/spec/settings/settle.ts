@@ -1,6 +1,6 @@
-import { homedir } from 'node:os'
 import { dirname, resolve } from 'node:path'
 import { isObject } from '../../base/shape.ts'
+import { expandHome } from '../../base/system/home.ts'
 import type { SpellingOf } from '../yaml-source.ts'
 import { referencesIn } from './references.ts'
 import { COMPONENT_FIELDS } from './types.ts'
@@ -27,7 +27,10 @@ function normalizeArgs(holder: unknown, field: string, spellingOf: SpellingOf): 
     holder[field] = listed.map((one, index) => {
       if (!isObject(one)) return one
       const path = isObject(given) ? [field, String(one.name)] : [field, index, 'value']
-      return { ...one, name: plain(one.name), value: asText(one.value, spellingOf(path)) }
+      const written = spellingOf(path)
+      // Nothing is known about a variable, so its 1.0 may be a version too.
+      const isKept = field === 'extraEnvs' && typeof one.value === 'number' && /^[^e]+$/i.test(written ?? '')
+      return { ...one, name: plain(one.name), value: isKept ? written : asText(one.value, written) }
     })
 }
 
@@ -51,5 +54,5 @@ export function normalizeSettings(spec: unknown, file: string, spellingOf: Spell
     )
   for (const { reference } of referencesIn(spec))
     if ('fromFile' in reference && reference.fromFile !== '')
-      reference.fromFile = resolve(dirname(file), reference.fromFile.replace(/^~(?=\/)/, homedir))
+      reference.fromFile = resolve(dirname(file), expandHome(reference.fromFile))
 }

@@ -70,8 +70,9 @@ export function lastOfGenerations<T extends Dated>({ backups, damaged, nowMs }: 
 }
 
 /**
- * The backups to remove early, so that the next one fits: damaged ones, those with a copy, and then the others, each
- * from the oldest on. Undefined if that is not enough. Pure.
+ * The backups to remove early, so that the next one fits: damaged ones, those with a copy, and then the others. Of
+ * each kind, the one that leaves the smallest gap for its age goes first, so the rest still reach far back. Undefined
+ * if that is not enough. Pure.
  */
 export function evictions<T extends Dated>(facts: EvictionFacts<T>): T[] | undefined {
   const { backups, damaged, copies, fitsWithout, nowMs } = facts
@@ -79,12 +80,26 @@ export function evictions<T extends Dated>(facts: EvictionFacts<T>): T[] | undef
   const hasCopy = (one: T): boolean =>
     copies.some((copy) => seriesOf(copy) === seriesOf(one) && copy.takenAt === one.takenAt)
   const rankOf = (one: T): number => (damaged.includes(one) ? 0 : hasCopy(one) ? 1 : 2)
-  const candidates = backups
-    .filter((one) => !one.manual && !isFromFuture(one, nowMs) && !staying.includes(one))
-    .sort((one, other) => rankOf(one) - rankOf(other) || byAge(other, one))
-  for (let count = 0; count <= candidates.length; count++)
-    if (fitsWithout(candidates.slice(0, count))) return candidates.slice(0, count)
-  return undefined
+  const gone: T[] = []
+  while (!fitsWithout(gone)) {
+    const left = backups.filter((one) => !gone.includes(one) && !isFromFuture(one, nowMs)).sort(byAge)
+    const gapOf = (one: T): number => gapWithout(one, left, nowMs)
+    const [next] = left
+      .filter((one) => !one.manual && !staying.includes(one))
+      .sort((one, other) => rankOf(one) - rankOf(other) || gapOf(one) - gapOf(other) || byAge(other, one))
+    if (!next) return undefined
+    gone.push(next)
+  }
+  return gone
+}
+
+/** How many times older the backup before this one is than the backup after it. Infinite for the oldest. */
+function gapWithout(backup: Dated, newestFirst: readonly Dated[], nowMs: number): number {
+  const series = newestFirst.filter((one) => seriesOf(one) === seriesOf(backup))
+  const at = series.indexOf(backup)
+  const [newer, older] = [series[at - 1] ?? backup, series[at + 1]]
+  const ageOf = ({ takenAt }: Dated): number => nowMs - Date.parse(takenAt) + hourMs
+  return older ? ageOf(older) / ageOf(newer) : Number.POSITIVE_INFINITY
 }
 
 /** The backups whose retention counts. */

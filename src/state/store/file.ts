@@ -26,7 +26,7 @@ const lockTimeoutMs = 20_000
  * highest revision of any deleted key. A key that is created again counts on from there, so that old conditions fail.
  * So this file outlives the last key, and so does the lock.
  *
- * What root writes in a user's folder belongs to that user, because local clusters share the store with the user's others.
+ * What root writes for a user with sudo belongs to that user, because local clusters share the store with the user's others.
  *
  * @param place a folder or a `file:` URL. Created when the first key is written.
  */

@@ -4,6 +4,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Backups } from '../../../src/agent/instance-provider.ts'
 import { silent } from '../../../src/base/events.ts'
 import { localHost, sha256OfFile } from '../../../src/base/exec/local.ts'
+import { workFor } from '../../../src/base/system/owner.ts'
 import { call } from '../../../src/clouds/local/api/wire.ts'
 import { localPaths } from '../../../src/clouds/local/records/records.ts'
 import type { Backup } from '../../../src/state/backups/backup.ts'
@@ -59,6 +60,7 @@ async function snapshot(megabytes: number): Promise<{ backup: Backup; file: stri
 
 test.runIf(process.geteuid?.() === 0)('backups belong to the owner of the home', async () => {
   await chown(bench.home.dir, 4_000_001, 4_000_001)
+  workFor(4_000_001)
   const { backup, file } = await snapshot(0)
 
   await master.add(backup, file)

@@ -35,12 +35,20 @@ async function evicted(lacking: number, copies: Backup[] = []): Promise<number[]
   return plan?.map(({ takenAt }) => new Date(takenAt).getUTCHours())
 }
 
-test('only as many go as needed: those with a copy first, and then the oldest', async () => {
+test('only as many go as needed: those with a copy first, and the oldest last', async () => {
   const [, , copied, newest] = [await add(1), await add(2), await add(3), await add(4)]
 
   expect(await evicted(0)).toEqual([])
-  expect(await evicted(2)).toEqual([1, 2])
-  expect(await evicted(2, [copied, newest])).toEqual([3, 1])
+  expect(await evicted(2)).toEqual([2, 3])
+  expect(await evicted(2, [copied, newest])).toEqual([3, 2])
+})
+
+test('those that remain are closer together the newer they are', async () => {
+  for (let hour = 0; hour <= 12; hour++) await add(hour)
+
+  const gone = await evicted(8)
+
+  expect([...Array(13).keys()].filter((hour) => !gone.includes(hour))).toEqual([0, 4, 8, 11, 12])
 })
 
 test.each<[string, () => Promise<unknown>]>([
