@@ -6,6 +6,8 @@ export interface RunningEtcd {
   clusterId: string
   memberId: string
   generation: number
+  /** It has a quorum as the only voter. */
+  isAlone: boolean
 }
 
 /** A cluster with a quorum, as one of its members describes it. */
@@ -21,8 +23,10 @@ export interface ServingCluster extends RunningEtcd {
 export interface ClusterMemory {
   /** The latest generation of etcd that it has followed. */
   generation: number
-  /** Undefined until it has followed a cluster, and again once a recovery has given it new data. */
+  /** Undefined until it has followed a cluster, and again once an operator's command has given it a new role or new data. */
   clusterId?: string | undefined
+  /** The cluster that it has left for a recovered one. */
+  formerId?: string | undefined
   /** It stood by without a member, so an etcd that it runs now was started by someone else. */
   isSpare?: boolean | undefined
 }
@@ -51,11 +55,27 @@ interface Evidence<C> {
 const votersIn = ({ members }: ServingCluster): number => members.filter(({ isLearner }) => !isLearner).length
 
 /**
- * etcd derives a cluster's ID from its founders' addresses. So a snapshot that is restored on the first master can get
- * the ID of the original, and only the member lists tell the two apart.
+ * etcd derives the IDs of a cluster and of its founders from their addresses. So a snapshot that is restored on the first
+ * master can get both IDs of the original, and only the member lists tell the two apart.
  */
-export const belongsTo = (etcd: RunningEtcd, { clusterId, members }: ServingCluster): boolean =>
-  etcd.clusterId === clusterId && members.some(({ id }) => id === etcd.memberId)
+export const belongsTo = (etcd: RunningEtcd, cluster: ServingCluster): boolean =>
+  etcd.clusterId === cluster.clusterId &&
+  cluster.members.some(({ id }) => id === etcd.memberId) &&
+  (!etcd.isAlone || votersIn(cluster) === 1)
+
+/**
+ * The cluster whose data on this host a recovery has made obsolete, once the host follows `cluster`.
+ * @param dataId the cluster ID in its data folder
+ */
+export function formerIdOf(
+  memory: ClusterMemory | undefined,
+  cluster: Pick<ServingCluster, 'clusterId' | 'isRecovered'>,
+  dataId: string | undefined,
+): string | undefined {
+  const isLeaving = cluster.isRecovered && memory?.clusterId !== cluster.clusterId
+  if (!isLeaving || (dataId !== undefined && dataId === memory?.formerId)) return memory?.formerId
+  return memory?.clusterId ?? (dataId === cluster.clusterId ? undefined : dataId)
+}
 
 /**
  * Chooses the cluster whose member list this host follows.

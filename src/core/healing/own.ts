@@ -14,9 +14,9 @@ export interface OwnState {
   wasSpare: boolean
   /**
    * Its own etcd. One that `serves` has a quorum in the cluster that this host follows. One that is `outdated` has data
-   * from before the recovery that founded that cluster.
+   * from before the recovery that founded that cluster. A `foreign` one is silent, and has another cluster's data.
    */
-  etcd: 'silent' | 'answers' | 'serves' | 'outdated'
+  etcd: 'silent' | 'answers' | 'serves' | 'outdated' | 'foreign'
   /** Why it cannot take a new member. */
   unfit?: string | undefined
   /** What an operator is doing there. */

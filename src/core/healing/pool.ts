@@ -29,6 +29,8 @@ export interface HostReport {
   links?: Record<string, Link> | undefined
   /** What an operator is doing there. */
   pause?: string | undefined
+  /** What it has found there that only an operator can explain, and what to do. */
+  doubt?: string | undefined
 }
 
 export interface PoolMember {
@@ -77,6 +79,8 @@ export interface HealingRecord {
   rejoining?: string | undefined
   /** The masters that were removed since all masters were last healthy for a while. */
   removed?: string[] | undefined
+  /** Before a swap, no zone had the quorum. Defined until that is so again. */
+  wasSpread?: boolean | undefined
 }
 
 export const emptyRecord: HealingRecord = { attempts: 0 }
@@ -104,13 +108,23 @@ export const linkBetween = (from: PoolHost, to: PoolHost): Link | undefined =>
 export const needsSuccessor = (pool: Pool): boolean =>
   downIn(pool).length > 0 || pool.record.swap !== undefined
 
+/** What an operator is doing on one of the hosts. */
+export function operatorsWorkIn({ hosts }: Pool): string | undefined {
+  const host = hosts.find((one) => currentReport(one)?.pause)
+  return host && `${host.report?.pause} on ${host.name}`
+}
+
+/** What only an operator can explain. */
+export const doubtIn = ({ hosts, stranger }: Pool): string | undefined =>
+  stranger ?? hosts.flatMap((host) => currentReport(host)?.doubt ?? [])[0]
+
 /** Why healing takes no step at all. */
-export function whyPaused({ hosts, stranger }: Pool): string | undefined {
-  for (const host of hosts) {
-    const pause = currentReport(host)?.pause
-    if (pause) return `${pause} on ${host.name}`
-  }
-  return stranger
+export const whyPaused = (pool: Pool): string | undefined => operatorsWorkIn(pool) ?? doubtIn(pool)
+
+/** Describes an unfinished upgrade. */
+export function mixedVersionsIn(pool: Pool): string | undefined {
+  const versions = new Set(votersIn(pool).flatMap((host) => currentReport(host)?.kubernetesVersion ?? []))
+  return versions.size > 1 ? `the masters have the versions ${[...versions].sort().join(' and ')}` : undefined
 }
 
 /** Describes a change of the members that healing did not begin. An administrator may be halfway through it. */
@@ -129,8 +143,6 @@ export function foreignChangeIn(pool: Pool): string | undefined {
  * what it has begun, because half a swap is worse than none.
  */
 export function whyHeld(pool: Pool): string | undefined {
-  const voters = votersIn(pool)
-  const versions = new Set(voters.flatMap((host) => currentReport(host)?.kubernetesVersion ?? []))
-  if (versions.size > 1) return `the masters have the versions ${[...versions].sort().join(' and ')}`
-  return pool.rival ?? foreignChangeIn(pool) ?? (voters.length < 2 ? 'etcd has only one voter' : undefined)
+  const alone = votersIn(pool).length < 2 ? 'etcd has only one voter' : undefined
+  return mixedVersionsIn(pool) ?? pool.rival ?? foreignChangeIn(pool) ?? alone
 }

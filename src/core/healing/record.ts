@@ -1,5 +1,6 @@
 import { type HealingRecord, learnerIn, type Pool, type PoolHost, votersIn } from './pool.ts'
 import { clockOf, type PoolWatch } from './watch.ts'
+import { isSpread } from './zones.ts'
 
 /** How each step changes the leaders' record. Storing the same step twice changes nothing more. */
 
@@ -16,13 +17,15 @@ export const withLearner = (record: HealingRecord, host: string): HealingRecord 
   withFailures({ ...record, lastLearner: host }, { [host]: 0, ...record.failures })
 
 /** @param isFailure it counts against a new member that has not lasted */
-export function withRemoval({ record }: Pool, { name, member }: PoolHost, isFailure: boolean): HealingRecord {
+export function withRemoval(pool: Pool, { name, member }: PoolHost, isFailure: boolean): HealingRecord {
+  const { record } = pool
   const { swap = [], failures = {}, removed = [] } = record
   if (!member || swap.includes(member.id)) return record
   const next = {
     ...record,
     swap: [...swap, member.id],
     removed: member.state === 'voter' ? [...new Set([...removed, name])] : removed,
+    ...(isSpread(pool) && { wasSpread: true }),
   }
   const count = failures[name]
   return isFailure && count !== undefined ? withFailures(next, { ...failures, [name]: count + 1 }) : next
@@ -44,11 +47,13 @@ export function settledRecord(situation: Pool & PoolWatch, isDrilled: boolean): 
   const unproven = failures.filter(([name]) => !voters.some((host) => host.name === name && hasLasted(host)))
   const endsSwap = record.swap !== undefined && (isProven || !isPending)
   const forgets = isProven && (record.removed !== undefined || record.lastLearner !== undefined)
-  if (!endsSwap && !forgets && unproven.length === failures.length) return undefined
+  const isSpreadAgain = record.wasSpread && !record.swap && isSpread(situation)
+  if (!endsSwap && !forgets && !isSpreadAgain && unproven.length === failures.length) return undefined
   const kept = {
     ...record,
     ...(endsSwap && { swap: undefined, rejoining: undefined }),
     ...(forgets && { removed: undefined, lastLearner: undefined }),
+    ...(isSpreadAgain && { wasSpread: undefined }),
   }
   return withFailures(kept, Object.fromEntries(unproven))
 }

@@ -1,4 +1,4 @@
-import { currentReport, linkBetween, type Pool, type PoolHost, servingIn, votersIn } from './pool.ts'
+import { currentReport, isVoter, linkBetween, type Pool, type PoolHost, servingIn, votersIn } from './pool.ts'
 
 /** Whether a host without a member can take a master's place, and which one is the best choice. */
 
@@ -11,10 +11,14 @@ export function hasMastersKeys(pool: Pool, { report }: PoolHost): boolean {
   return count(report?.keys) >= Math.max(1, ...all.map(count))
 }
 
-/** Whether this host would run the same control plane as a serving master. */
-export const isLikeMasters = (pool: Pool, { report }: PoolHost): boolean =>
-  report?.fingerprint !== undefined &&
-  servingIn(pool).some((voter) => voter.report?.fingerprint === report.fingerprint)
+/** Whether this host would run the same control plane as a master. That may be the one whose place it is to take. */
+export const isLikeMasters = ({ hosts, record }: Pool, host: PoolHost): boolean =>
+  host.report?.fingerprint !== undefined &&
+  hosts
+    .filter(
+      (other) => other !== host && (isVoter(other) || (record.swap && record.removed?.includes(other.name))),
+    )
+    .some(({ report }) => report?.fingerprint === host.report?.fingerprint)
 
 /** Why a host is not ready, according to its own report. */
 export function whyUnready(pool: Pool, host: PoolHost): string | undefined {

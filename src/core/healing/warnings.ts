@@ -1,17 +1,19 @@
-import { hasQuorum, majority } from '../quorum/majority.ts'
+import { majority } from '../quorum/majority.ts'
 import type { HealingNote } from './leadership.ts'
 import {
   currentReport,
-  namesOf,
+  doubtIn,
+  mixedVersionsIn,
+  operatorsWorkIn,
   type Pool,
   type PoolHost,
   servingIn,
   sparesIn,
   votersIn,
-  whyPaused,
 } from './pool.ts'
 import { backOffMs, whyUnlinked, whyUnready } from './successor.ts'
 import { clockOf, type PoolWatch } from './watch.ts'
+import { zoneWarning } from './zones.ts'
 
 /** What weakens a cluster, and only an operator can fix. */
 export function warningsAbout(
@@ -24,8 +26,11 @@ export function warningsAbout(
     return why ? { host: host.name, text: `this spare cannot take a master's place: ${why}` } : []
   })
   // An operator's change passes through all of these states.
-  if (whyPaused(situation)) return ofSpares
+  if (operatorsWorkIn(situation)) return ofSpares
+  const [doubt, versions] = [doubtIn(situation), mixedVersionsIn(situation)]
   const ofCluster = [
+    doubt && `healing is paused: ${doubt}`,
+    versions && `${versions}, so healing begins nothing. Finish the upgrade`,
     rival && `${rival}, so healing begins nothing. Stop the etcd that does not belong there`,
     voters > masters &&
       `etcd has ${voters} voters, and ${masters} are declared. Run \`holdfast update cluster\``,
@@ -49,28 +54,11 @@ function whyNoSpare(situation: Pool & PoolWatch & { afterMs: number }, host: Poo
 }
 
 function masterWarning(pool: Pool, host: PoolHost): string | undefined {
-  const keys = currentReport(host)?.keys
+  const report = currentReport(host)
+  if (report && report.isListening === undefined)
+    return 'its agent is too old to test links, so no master is replaced. Run `holdfast update cluster`'
+  const keys = report?.keys
   const alike = servingIn(pool).filter((one) => (one.report?.keys ?? keys) === keys)
   if (keys === undefined || alike.length >= majority(servingIn(pool).length)) return undefined
   return "its keys differ from another master's, so their apiservers may disagree about tokens and Secrets. Compare their CAs, service account keys and encryption configuration"
-}
-
-const zoneOf = ({ report }: PoolHost): string | undefined => report?.zone
-
-/** The voters of a zone whose loss would cost the quorum. */
-const fatalZoneAmong = (voters: readonly PoolHost[]): PoolHost[] | undefined =>
-  [...Map.groupBy(voters.filter(zoneOf), zoneOf).values()].find(
-    (inZone) => !hasQuorum(voters.length, voters.length - inZone.length),
-  )
-
-/** Only if other masters would avoid it. With two zones, one of them always has the quorum. */
-function zoneWarning(pool: Pool): string | undefined {
-  const voters = votersIn(pool)
-  const [first, ...others] = (voters.length === pool.masters && fatalZoneAmong(voters)) || []
-  if (!first) return undefined
-  const mostPerZone = Math.floor((pool.masters - 1) / 2)
-  const places = [...Map.groupBy(pool.hosts, (host) => zoneOf(host) ?? host).values()]
-  if (places.reduce((sum, hosts) => sum + Math.min(hosts.length, mostPerZone), 0) < pool.masters)
-    return undefined
-  return `${namesOf([first, ...others]).join(' and ')} are in the zone ${zoneOf(first)}, so its loss would stop etcd. Choose masters in other zones with \`holdfast host convert --masters\``
 }

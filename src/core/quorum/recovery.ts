@@ -11,6 +11,8 @@ export interface Copy {
   /** Of the last entry in its log. */
   term: number
   index: number
+  /** On hosts that heal: it does not belong to the etcd cluster that its host followed last. */
+  isForeign?: boolean
 }
 
 /** What is left of one etcd cluster. */
@@ -26,8 +28,6 @@ export interface Left<C extends Copy> {
   copies: readonly C[]
   /** Machines whose members are still stopped since an interrupted recovery. */
   stopped?: readonly string[]
-  /** On hosts that heal: the latest generation that an agent has followed. */
-  followed?: number
 }
 
 export type Recovery<C extends Copy> =
@@ -64,13 +64,12 @@ export function decideRecovery<C extends Copy>(left: Left<C>, chosen?: string): 
     const what = chosen === undefined ? 'no data and no backup' : `nothing of it in ${chosen}`
     return { do: 'stop', reason: `etcd ${etcd} has lost its quorum, and there is ${what}` }
   }
-  // etcd's guide raises the revision of a restored snapshot as a recovery does, although its data may be much older.
-  const { followed = Number.POSITIVE_INFINITY } = left
-  const known = copies.find(({ generation }) => generation <= followed)
+  // Generations and terms do not compare across a restore by hand: it may raise the revision, and it resets the term.
+  const known = copies.find(({ isForeign }) => !isForeign)
   if (chosen === undefined && stopped.length === 0 && known && known !== from)
     return {
       do: 'stop',
-      reason: `etcd ${etcd} has lost its quorum, and the data in ${from.where} seems to be restored by hand. Choose it, or the cluster's own data in ${known.where}, with --from`,
+      reason: `etcd ${etcd} has lost its quorum, and the data in ${from.where} belongs to another etcd cluster, as after a restore by hand. Choose it, or the cluster's own data in ${known.where}, with --from`,
     }
   // Data of an abandoned generation may be all that is left, but it must never meet members of a later one.
   const generation = Math.max(genesis.generation, ...copies.map((copy) => copy.generation)) + 1

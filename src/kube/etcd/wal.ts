@@ -1,6 +1,7 @@
 import { open, readdir, readFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { HoldfastError, isErrno, messageOf } from '../../base/errors.ts'
+import { type EtcdId, idFromWire } from './ids.ts'
 
 /**
  * The last entry of a member's log. Among members of one cluster, the one with the higher term, then the higher
@@ -20,6 +21,7 @@ interface HardState {
 
 interface LogFile {
   path: string
+  clusterId?: EtcdId
   last?: LogEnd
   state?: HardState
   /** Position after the last complete record. */
@@ -31,7 +33,7 @@ interface LogFile {
 }
 
 /** @see etcd server/storage/wal/walpb/record.proto and wal.go */
-const recordTypes = { entry: 2, state: 3, checksum: 4 } as const
+const recordTypes = { metadata: 1, entry: 2, state: 3, checksum: 4 } as const
 const headBytes = 8
 const sectorBytes = 512
 
@@ -52,6 +54,20 @@ export async function readLogEnd(dataDir: string): Promise<LogEnd | undefined> {
     )
   })
   return log?.last
+}
+
+/** The cluster that wrote this data folder, from the start of its log. Undefined if that cannot be read. */
+export async function readClusterId(dataDir: string): Promise<EtcdId | undefined> {
+  const folder = join(dataDir, 'member', 'wal')
+  try {
+    const name = (await readdir(folder)).find((one) => one.endsWith('.wal'))
+    if (!name) return undefined
+    const file = await open(join(folder, name))
+    const { buffer } = await file.read(Buffer.alloc(sectorBytes)).finally(() => file.close())
+    return parseLog(name, buffer).clusterId
+  } catch {
+    return undefined
+  }
 }
 
 /**
@@ -133,6 +149,8 @@ function parseLog(path: string, bytes: Buffer): LogFile {
     } else if (type === recordTypes.state) {
       const [term = 0n, vote = 0n, commit = 0n] = [1, 2, 3].map((field) => numbers.get(field))
       log.state = { term, vote, commit }
+    } else if (type === recordTypes.metadata) {
+      log.clusterId = idFromWire(numbers.get(2)?.toString())
     }
     log.checksum = checksum
     log.end = start + length + padding

@@ -33,6 +33,7 @@ function hostWith(own: Files): Host {
   }
   return {
     ...local,
+    readFile: (path) => local.readFile(join(root, path)),
     async run(command, options) {
       const input = String(options?.input).replaceAll(/^(\d+) /gm, `$1 ${root}`)
       const result = await local.run(command, { ...options, input })
@@ -96,6 +97,7 @@ test('keys have a fingerprint of their own, which other files and flags do not c
   const keys = await keysWith({})
 
   expect(await keysWith({ '/srv/audit/policy.yaml': 'level: None' })).toBe(keys)
+  expect(await keysWith({ '/srv/audit/secrets.yaml': '# by hand\nthe key  for "Secrets"\n' })).toBe(keys)
   expect(await keysWith({ [`${pki}/sa.key`]: 'a revoked key' })).not.toBe(keys)
   expect(await keysWith({ [`${pki}/ca.key`]: 'another CA' })).not.toBe(keys)
   expect(await keysWith({ '/srv/audit/secrets.yaml': 'an older key' })).not.toBe(keys)

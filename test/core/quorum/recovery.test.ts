@@ -9,7 +9,7 @@ import { type Copy, decideRecovery, type Left, type Recovery } from '../../../sr
  *   = TITLE
  *   voters N answering N [quorum]
  *   genesis GENERATION [forming]                       := genesis 1
- *   member|set-aside|backup WHERE GENERATION/ATTEMPT TERM/INDEX
+ *   member|set-aside|backup WHERE GENERATION/ATTEMPT TERM/INDEX [foreign]
  *   stopped WHERE                                      := every member was started again
  *   chosen WHERE                                       := the operator leaves it to Holdfast
  *   -> DO [from WHERE][, generation N]: REASON
@@ -52,7 +52,15 @@ function parseCase(text: string) {
     else {
       const [generation = 0, attempt = 0] = two.split('/').map(Number)
       const [term = 0, index = 0] = three.split('/').map(Number)
-      copies.push({ kind: fact as Copy['kind'], where: one, generation, attempt, term, index })
+      copies.push({
+        kind: fact as Copy['kind'],
+        where: one,
+        generation,
+        attempt,
+        term,
+        index,
+        isForeign: four === 'foreign',
+      })
     }
   }
   return { title, left, chosen, expected: lines.at(-1) ?? '' }

@@ -29,6 +29,8 @@ export interface HealingHost {
   /** Opens or closes etcd's ports, so that the others can test their links to a spare. @throws Error if one is taken */
   listen(isOn: boolean): Promise<void>
   describe(etcd: { state: OwnState['etcd']; sizeBytes: number }): Promise<OwnFacts>
+  /** The cluster whose data is in etcd's folder. etcd cannot tell, because it answers nothing until it has had a quorum. */
+  readClusterId(): Promise<string | undefined>
   readMemory(): Promise<ClusterMemory | undefined>
   /** @param knowsDisk etcd's folder is on the right disk now, so that is remembered too */
   remember(memory: ClusterMemory, knowsDisk: boolean): Promise<void>

@@ -22,6 +22,7 @@ export const hostReportFormat: Format<HostReport> = jsonFormat(
     isListening: optional(boolean),
     links: optional(mapOf(oneOf(...linkStates))),
     pause: optional(string),
+    doubt: optional(string),
   }),
 )
 
@@ -38,6 +39,7 @@ export const healingRecordFormat: Format<StoredRecord> = jsonFormat(
     lastLearner: optional(string),
     rejoining: optional(string),
     removed: optional(listOf(string)),
+    wasSpread: optional(boolean),
   }),
 )
 

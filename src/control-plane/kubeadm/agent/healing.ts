@@ -1,5 +1,5 @@
 import { messageOf } from '../../../base/errors.ts'
-import type { ClusterMemory } from '../../../core/healing/cluster.ts'
+import { type ClusterMemory, formerIdOf } from '../../../core/healing/cluster.ts'
 import type { HealingNote, Leadership } from '../../../core/healing/leadership.ts'
 import { decideOwn, type OwnState } from '../../../core/healing/own.ts'
 import { type HostReport, learnerIn, needsSuccessor } from '../../../core/healing/pool.ts'
@@ -54,7 +54,11 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     memory: ClusterMemory | undefined,
     wasBusy: boolean,
   ): Promise<HostReport> {
-    const { ownEtcd: etcd, clusterId, generation } = pool
+    const { clusterId, generation } = pool
+    const dataId = probes.find(({ name }) => name === self)?.status?.clusterId ?? (await host.readClusterId())
+    const formerId = formerIdOf(memory, pool, dataId)
+    const hasOtherData = pool.ownEtcd === 'silent' && dataId !== undefined && dataId !== clusterId
+    const etcd = hasOtherData ? (dataId === formerId ? 'outdated' : 'foreign') : pool.ownEtcd
     const sizeBytes = Math.max(...probes.map(({ status }) => status?.dbSizeBytes ?? 0))
     const { hasManifests, hasSpareManifests, hasEveryManifest, isMounted, ...facts } = await host.describe({
       state: etcd,
@@ -64,15 +68,19 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     const hasMember = pool.hosts.some(({ name, member }) => name === self && member)
     const isIdle = isStandingBy && !hasMember && !wasBusy
     const isSpare = !hasMember && (isIdle || !!memory?.isSpare)
-    await host.remember({ clusterId, generation, isSpare }, etcd === 'serves' || (isStandingBy && isMounted))
+    await host.remember(
+      { clusterId, formerId, generation, isSpare },
+      etcd === 'serves' || (isStandingBy && isMounted),
+    )
     const { unfit, ...tested } = await test({
       isNeeded: needsSuccessor(pool),
       isStandingBy,
       mayListen: isIdle && !pause,
     })
-    const foreign = isStandingBy && etcd !== 'silent' ? 'someone else runs etcd there' : undefined
+    const foreign = isStandingBy && pool.ownEtcd !== 'silent' ? 'someone else runs etcd there' : undefined
     const reaches = probes.flatMap(({ name, members }) => (members ? name : []))
     const report = { ...facts, unfit: facts.unfit ?? foreign ?? unfit, reaches, ...tested }
+    if (hasMember && hasOtherData && !isStandingBy) Object.assign(report, aboutOtherData(self, etcd))
     const own: OwnState = {
       name: self,
       hasManifests,
@@ -139,6 +147,12 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     notes: () => notes,
   }
 }
+
+/** What a member reports whose folder has another cluster's data. An administrator may be restoring one master after the other. */
+const aboutOtherData = (self: string, etcd: OwnState['etcd']): Partial<HostReport> =>
+  etcd === 'outdated'
+    ? { lostData: 'it has data from before a recovery' }
+    : { doubt: `${self} has the data of another etcd cluster. Finish your restore, or move that data away` }
 
 /** Runs a host's own steps between ticks, and waits a moment after one that failed. */
 function stepRunner({ nowMs, reportWaiting }: HealingHost): {

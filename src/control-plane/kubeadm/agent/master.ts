@@ -13,6 +13,7 @@ import * as paths from '../paths.ts'
 import { copiedFiles, placeFiles } from './files.ts'
 import { keepCrossSigned } from './key-history.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
+import { forgetCluster } from './own-state.ts'
 import { endPod, manifestPath, moveIfThere, ownManifests, writeManifest } from './static-pods.ts'
 
 const workersOwn = (file: string): string => `${file}.before-holdfast`
@@ -41,6 +42,7 @@ export async function prepareMaster({
   ])
     await kubeadm(['init', 'phase', ...phase.split(' ')], input)
   await keepCrossSigned()
+  if (!ownManifests().etcd) await forgetCluster()
 }
 
 const timeInName = (): string => new Date().toISOString().slice(0, 19).replaceAll(/[-:]/g, '').toLowerCase()
@@ -69,6 +71,7 @@ export async function startMember({ manifest }: { manifest: string }): Promise<v
   await endControlPlane()
   await rm(paths.spareManifests, { recursive: true, force: true })
   await keepData(dataFolderIn({ etcd: manifest }))
+  await forgetCluster()
   await writeManifest('etcd', manifest)
 }
 

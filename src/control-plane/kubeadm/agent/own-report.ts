@@ -6,6 +6,7 @@ import { isErrno, messageOf } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import type { Node } from '../../../kube/api/objects.ts'
+import { forcesNewCluster } from '../manifests/etcd-guard.ts'
 import { fingerprintsOf } from '../manifests/fingerprint.ts'
 import { dataFolderIn, imagesIn, type Manifests, versionIn } from '../manifests/static-pod.ts'
 import { nodePath } from '../observe/nodes.ts'
@@ -121,6 +122,10 @@ export function ownReporter(name: string, zone: string | undefined): HealingHost
       ...digests,
       zone: zone ?? labelled(),
       pause: await ownPause(),
+      doubt:
+        running.etcd && /force.new/i.test(running.etcd) && forcesNewCluster(running.etcd)
+          ? `etcd on ${name} has the flag --force-new-cluster, so its next start removes all other members. Remove that flag`
+          : undefined,
     }
   }
 }

@@ -61,6 +61,7 @@ export const memberMemoryFormat: Format<MemberMemory> = jsonFormat(
   object<MemberMemory>({
     generation: number,
     clusterId: optional(string),
+    formerId: optional(string),
     isSpare: optional(boolean),
     mountPoint: string,
   }),
@@ -93,6 +94,9 @@ export async function remember(memory: ClusterMemory, manifests?: Manifests): Pr
   const mountPoint = manifests ? await mountPointOf(manifests) : (await readMemory())?.mountPoint
   if (mountPoint) await writeIfChanged(paths.memberFile, memberMemoryFormat.write({ ...memory, mountPoint }))
 }
+
+/** An operator's command has decided which cluster this host belongs to, so it follows the one that it finds next. */
+export const forgetCluster = (): Promise<void> => remember({ generation: 0 })
 
 /** A disk that is missing is not lost data, and a new member must not fill the disk beneath it. */
 export const whyUnmounted = (memory: MemberMemory | undefined): string | undefined =>

@@ -49,6 +49,7 @@ export interface ObservedPool extends Pool {
   client: PoolEtcd
   clusterId: string
   generation: number
+  isRecovered: boolean
   ownEtcd: OwnState['etcd']
   /** @returns false if another agent has changed the record since this observation */
   store(record: HealingRecord): Promise<boolean>
@@ -109,7 +110,7 @@ export function poolObserver(
       return { doubt: choice.doubt }
     }
     const { cluster, rival } = choice
-    const { client, members, clusterId, generation, items, record } = cluster
+    const { client, members, clusterId, generation, isRecovered, items, record } = cluster
     const hosts = probes.map(
       (probe): PoolHost => ({
         name: probe.name,
@@ -119,7 +120,7 @@ export function poolObserver(
     )
     const own = running.find(({ host }) => host === self)
     const pool: ObservedPool = {
-      ...{ hosts, masters, rival, record, members, client, clusterId, generation },
+      ...{ hosts, masters, rival, record, members, client, clusterId, generation, isRecovered },
       stranger: whyStranger(probes, members),
       ownEtcd: describeOwn(own, hosts, cluster),
       store: (next) =>
@@ -134,12 +135,13 @@ export function poolObserver(
   }
 }
 
-const runningEtcd = ({ name: host, status }: Probe): RunningEtcd | undefined =>
+const runningEtcd = ({ name: host, status, members }: Probe): RunningEtcd | undefined =>
   status && {
     host,
     clusterId: status.clusterId,
     memberId: status.memberId,
     generation: generationOf(status.revision),
+    isAlone: members?.filter(({ isLearner }) => !isLearner).length === 1,
   }
 
 /** Reads each cluster that has a quorum once, through this host's member if it can. */
@@ -159,7 +161,9 @@ async function readClusters(self: string, probes: readonly Probe[]): Promise<Rea
       found?.generation === etcd.generation && (found.clusterId ?? etcd.clusterId) === etcd.clusterId
     // Healing completes what a recovery has founded, unless that is a single voter.
     const first = isRecovered && members.length > 1 ? { ...emptyRecord, swap: [] } : emptyRecord
-    const record = isOwn ? found : first
+    // Agents of earlier releases name no cluster, and record only whom they have removed.
+    const isEarlierSwap = found && !found.clusterId && (found.removed?.length || found.rejoining)
+    const record = isOwn ? { ...(isEarlierSwap && { swap: [] }), ...found } : first
     clusters.push({
       ...etcd,
       members,
@@ -176,12 +180,12 @@ async function readClusters(self: string, probes: readonly Probe[]): Promise<Rea
 const memberOf = (host: PoolAddress, members: readonly EtcdMember[]): EtcdMember | undefined =>
   members.find(({ name, peerUrls }) => name === host.name || peerUrls.includes(peerUrl(host)))
 
-function describeMember(host: Probe, { members, clusterId }: ReadCluster): PoolMember | undefined {
-  const member = memberOf(host, members)
+function describeMember(host: Probe, cluster: ReadCluster): PoolMember | undefined {
+  const [member, etcd] = [memberOf(host, cluster.members), runningEtcd(host)]
   if (!member) return undefined
   const { id, name, isLearner } = member
   const state = !isLearner ? 'voter' : name === '' ? 'unstarted' : 'learner'
-  const isIt = host.status?.memberId === id && host.status.clusterId === clusterId
+  const isIt = etcd?.memberId === id && belongsTo(etcd, cluster)
   return {
     id,
     state,

@@ -11,11 +11,12 @@ import { changeTaint, ownDependencies, type PowerDependencies, powerKey, powerRe
 /**
  * Undoes what power control has left half done when no leader continues it. A master that Holdfast has switched off may
  * be the one that a lost quorum needs. So every master switches such hosts on, going by its own member's copy of the
- * record, once the last leader's calls must have ended.
+ * record, once the last leader's calls must have ended. That copy may be old, so it does not do so for workers, which
+ * an operator may have cordoned since.
  * @returns one round, which must not overlap the next
  */
 export function powerUndoer(
-  { node }: AgentSettings,
+  { node, pool = [] }: AgentSettings,
   etcd: Pick<EtcdClient, 'get'>,
   dependencies: PowerDependencies = ownDependencies(),
 ): (isLeaderless: boolean) => Promise<HealingNote[]> {
@@ -31,6 +32,7 @@ export function powerUndoer(
     const { hosts: entries } = powerRecordFormat.parse(stored.value, powerKey)
     const notes: HealingNote[] = []
     for (const [name, control] of await controls()) {
+      if (!pool.some((one) => one.name === name)) continue
       if (name === node || !mayBeOff(entries[name]) || switched.get(name) === stored.modRevision) continue
       try {
         await switchPower(host, control, 'on')

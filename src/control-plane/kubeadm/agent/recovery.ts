@@ -10,13 +10,13 @@ import { timeLimitMs } from '../../../base/time-limit.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { generationOf } from '../../../core/quorum/records.ts'
 import type { Copy } from '../../../core/quorum/recovery.ts'
-import { readLogEnd } from '../../../kube/etcd/wal.ts'
+import { readClusterId, readLogEnd } from '../../../kube/etcd/wal.ts'
 import { withoutFounding } from '../manifests/etcd-guard.ts'
 import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../manifests/static-pod.ts'
 import * as paths from '../paths.ts'
 import { clusterUuid, copyEtcdTools, lackingMbFor, ownMember } from './etcd.ts'
 import { setAside } from './master.ts'
-import { readMemory } from './own-state.ts'
+import { forgetCluster, readMemory } from './own-state.ts'
 import { keptManifests, killPods, manifestPath, moveIfThere, ownManifests, processOf } from './static-pods.ts'
 
 /** A master's etcd as its files describe it, whether or not it runs. */
@@ -52,6 +52,7 @@ export async function findCopies(): Promise<MemberFiles | null> {
     .slice(0, mostSetAside)
   if (isSpare && setAsideFolders.length === 0) return null
   await copyEtcdTools()
+  const memory = await readMemory()
   const copies: MemberFiles['copies'] = []
   // Whatever is in a spare's data folder, no member of this cluster wrote it.
   for (const folder of isSpare ? setAsideFolders : [dataFolder, ...setAsideFolders]) {
@@ -59,7 +60,8 @@ export async function findCopies(): Promise<MemberFiles | null> {
     if (!log) continue
     const isOwn = folder === dataFolder
     const generation = generationOf(await revisionIn(folder, isOwn && processOf('etcd') !== undefined))
-    copies.push({ kind: isOwn ? 'member' : 'set-aside', folder, generation, attempt: 1, ...log })
+    const isForeign = memory?.clusterId !== undefined && memory.clusterId !== (await readClusterId(folder))
+    copies.push({ kind: isOwn ? 'member' : 'set-aside', folder, generation, attempt: 1, isForeign, ...log })
   }
   return {
     uuid: clusterUuid(),
@@ -71,7 +73,7 @@ export async function findCopies(): Promise<MemberFiles | null> {
     ),
     isPlaceholder: existsSync(paths.placeholderMark),
     isSpare,
-    followed: (await readMemory())?.generation,
+    followed: memory?.generation,
     copies,
   }
 }
@@ -175,6 +177,7 @@ export async function placeData(): Promise<string | undefined> {
   // While etcd is stopped, this costs no restart.
   const manifest = await readIfThere(manifestPath('etcd', paths.recoveryManifests))
   if (manifest) await writeIfChanged(manifestPath('etcd', paths.recoveryManifests), withoutFounding(manifest))
+  await forgetCluster()
   const old = await setAside(folder)
   await rename(`${folder}/next/member`, `${folder}/member`)
   await rmdir(`${folder}/next`)

@@ -9,7 +9,7 @@ import { relabelNode } from '../observe/nodes.ts'
 import { guardFile, inKubernetes, spareManifests } from '../paths.ts'
 import { guardEtcd } from './etcd-guard.ts'
 import { endControlPlane, keepData, startPods } from './master.ts'
-import { ownPause } from './own-state.ts'
+import { forgetCluster, ownPause } from './own-state.ts'
 import { untilApiserverWorks } from './restart.ts'
 import {
   keptManifests,
@@ -47,6 +47,7 @@ export async function standBy(observed?: { etcdManifest: string }): Promise<void
   signal('kube-apiserver', 'SIGKILL')
   await endControlPlane()
   await keepData(dataFolderIn(kept))
+  if (!observed) await forgetCluster()
   await command('systemctl', ['daemon-reload'])
 }
 

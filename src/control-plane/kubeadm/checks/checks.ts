@@ -210,11 +210,12 @@ function healing({ nodes, facts }: ObservedCluster, { spec }: ClusterSpec): Chec
       settings?.pool?.length ? JSON.stringify([settings.pool, powerSha256]) : [],
     ),
   )
-  const notes = repairsIn([...facts.values()].map(({ waiting = {} }) => ({ at: '', waiting })))
+  // A host's own agent and the leader's may both have something to say about it.
+  const notes = [...facts.values()].flatMap(({ waiting = {} }) => [...repairsIn([{ at: '', waiting }])])
   const problems = [
-    ...[...notes].map(([name, note]) => `${name}: ${note}`),
+    ...notes.map(([name, note]) => `${name}: ${note}`),
     ...spares.flatMap(({ name, unreachable, hasSpareManifests }) => {
-      if (notes.has(name) || (hasSpareManifests && !unreachable)) return []
+      if (notes.some(([host]) => host === name) || (hasSpareManifests && !unreachable)) return []
       return `${name}: this spare ${unreachable ? 'does not answer' : 'is not prepared. Run `holdfast update cluster`'}`
     }),
     ...nodes.flatMap(({ name, member }) => {

@@ -66,7 +66,6 @@ export async function surveyHosts(
     voters: names.length,
     answering: voters.filter(({ id }) => statuses.some(({ status }) => status?.memberId === id)).length,
     quorum,
-    ...(followed > 0 && { followed }),
     copies: rankCopies<DataCopy>([...found, ...(await backups(uuid)).map(copyOfBackup)]),
     stopped: survivors.filter(({ isStopped }) => isStopped).map(({ host }) => host.name),
   } as const

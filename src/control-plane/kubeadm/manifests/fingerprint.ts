@@ -48,6 +48,9 @@ function namedKeyFiles(manifests: Manifests): string[] {
     .flatMap(({ value }) => onHost(value, mountsOf(pod, main)) ?? [])
 }
 
+/** Administrators write the encryption configuration on each master, with comments and spacing of its own. */
+const withoutLayout = (text = ''): string => text.replaceAll(/(^|\s)#.*|[\s"']/gm, '')
+
 /**
  * `fingerprint` is equal on hosts that would run the same control plane, with the same keys and files. `keys` is equal
  * on those that have the same CAs, service account keys and encryption configuration.
@@ -62,7 +65,9 @@ export async function fingerprintsOf(
   const files = listings.flatMap((listing) => [...listing]).filter(([, { kind }]) => kind === 'file')
   const keyFiles = [...common, ...namedKeyFiles(manifests)]
   // Masters may keep the same keys at different paths.
-  const keys = new Set(files.flatMap(([path, { digest }]) => (keyFiles.includes(path) ? digest : [])))
+  const keys = new Set<string | undefined>()
+  for (const [path, { digest }] of files.filter(([one]) => keyFiles.includes(one)))
+    keys.add(/\.(ya?ml|json|conf)$/.test(path) ? sha256Of(withoutLayout(await host.readFile(path))) : digest)
   const all = files.map(([path, { digest }]) => `${path} ${digest}`)
   return {
     fingerprint: sha256Of(JSON.stringify([essenceOf(manifests), all.sort()])),

@@ -93,9 +93,8 @@ function listOf({ members }: Entry): Probe['members'] {
   return lists.get(members)
 }
 
-/** etcd opens its client port for requests only once it has a member list. */
 const answers = (world: World, from: Host, to: Host): boolean =>
-  to.isUp && ownMember(to) !== undefined && dials(world, from, to, 2379)
+  to.isUp && to.isReady && ownMember(to) !== undefined && dials(world, from, to, 2379)
 
 function clientOf(world: World, self: Host, via: Host): PoolEtcd {
   function entry(): Entry {
@@ -200,6 +199,7 @@ function simulatedHost(world: World, self: Host): HealingHost {
       self.isListening = isOn
     },
     describe: async ({ state }) => describe(self, state === 'silent'),
+    readClusterId: async () => (self.isMounted ? self.data?.cluster.id : undefined),
     readMemory: async () => self.memory,
     async remember(memory, knowsDisk) {
       const { clusterId, generation, isSpare } = self.memory ?? {}
@@ -249,6 +249,7 @@ function describe(host: Host, isSilent: boolean): Awaited<ReturnType<HealingHost
     kubernetesVersion: host.version,
     zone,
     pause,
+    doubt: host.work === 'forced' ? `etcd on ${host.name} has the flag --force-new-cluster` : undefined,
   }
 }
 

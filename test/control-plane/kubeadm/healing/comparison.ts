@@ -30,7 +30,10 @@ const restartMs = 5 * minuteMs
 const toleranceOf = ({ layout }: World): number => majority(layout.masters.length) - 1
 
 const hasMemberData = (world: World, host: Host): boolean =>
-  host.data?.id === memberOn(world, host)?.id && !!host.data?.entry && !host.panics
+  host.data?.cluster === world.cluster &&
+  host.data.id === memberOn(world, host)?.id &&
+  !!host.data.entry &&
+  !host.panics
 
 function isFaulty(world: World, host: Host): boolean {
   const isDown = host.isOff ? host.isDead : !runs(world, host)
@@ -43,13 +46,15 @@ function isFaulty(world: World, host: Host): boolean {
   )
 }
 
+const isAtWork = (world: World, host: Host): boolean =>
+  !!host.work || host.version !== usualVersion || (!!host.data && host.data.cluster !== world.cluster)
+const isAnyAtWork = (world: World): boolean => world.pool.some((host) => isAtWork(world, host))
+
 /** Whether no more masters and spares are faulty than the declared masters tolerate. A broken link counts against one end. */
 function isTolerable(world: World): boolean {
   // Healing begins nothing while an administrator is at work, so no other fault is tolerated then.
-  const isAtWork = (host: Host): boolean =>
-    !!host.work || host.version !== usualVersion || (!!host.data && host.data.cluster !== world.cluster)
   const canBlame = (hosts: Host[], count: number): boolean => {
-    const faulty = hosts.find((host) => isFaulty(world, host) || isAtWork(host))
+    const faulty = hosts.find((host) => isFaulty(world, host) || isAtWork(world, host))
     const pair = hosts.flatMap((one) =>
       hosts.filter((other) => !isFullyLinked(world, one, other)).map((other) => [one, other]),
     )[0]
@@ -65,7 +70,7 @@ function isTolerable(world: World): boolean {
         ))
     )
   }
-  return canBlame(world.pool, world.pool.some(isAtWork) ? 1 : toleranceOf(world))
+  return canBlame(world.pool, isAnyAtWork(world) ? 1 : toleranceOf(world))
 }
 
 /**
@@ -133,6 +138,10 @@ export function comparison(layout: Layout) {
     const isNew = (host: Host): boolean => !founders.has(host.data.id)
     const [without, own] = [weaknessOf(plain, () => false), weaknessOf(healed, isNew)]
     if (own.tolerance < without.tolerance) return 'tolerates fewer failures'
+    const serving = healed.pool.filter((host) => votes(healed, host) && serves(host)).length
+    const isSurplus = serving >= layout.masters.length && serving < votersOf(healed.acknowledged).length
+    if (isSurplus && healed.blocks.length === 0 && !isAnyAtWork(healed))
+      return 'keeps a silent voter that the cluster does not need'
     if (own.tolerance > without.tolerance) return undefined
     if (own.hosts > without.hosts) return 'has more single points of failure'
     const isWarned = notesIn(healed).some(({ text }) => /in the zone|has \d voters/.test(text))

@@ -4,7 +4,7 @@ import {
 } from '../../../../src/control-plane/kubeadm/agent/healing-records.ts'
 import { revisionsPerGeneration } from '../../../../src/core/quorum/records.ts'
 import { durationMs } from '../../../../src/spec/repair.ts'
-import { addMember, moveLeader, promoteMember, removeMember, runRaft } from './raft.ts'
+import { addMember, moveLeader, ownMember, promoteMember, removeMember, runRaft, serves } from './raft.ts'
 import { pastOf } from './rules.ts'
 import {
   boot,
@@ -20,6 +20,7 @@ import {
   setBlocks,
   useCluster,
   usualVersion,
+  votersOf,
   votes,
   type World,
 } from './world.ts'
@@ -142,9 +143,10 @@ const endings: Record<string, Change> = {
     Object.assign(
       host,
       { work: undefined, kept: undefined, match: undefined },
-      isUntouched && { data, manifests },
+      isUntouched && { data, manifests, isReady: false },
     )
   },
+  'removes-flag': (_, host) => host.work === 'forced' && Object.assign(host, { work: undefined }),
   'returns-manifest': (_, host) => host.manifests === 'no-etcd' && Object.assign(host, { manifests: 'all' }),
 }
 
@@ -206,9 +208,49 @@ const works: Record<string, { sees(world: World, host: Host): unknown; change: C
     change(world, host, words) {
       Object.assign(begin(world, host, 'restored'), { kept: diskOf(host), isHanging: false })
       if (words.includes('in-a-pod') && host.manifests === 'none') host.manifests = 'etcd'
-      const id = words.includes('with-the-same-id') ? world.cluster.id : newId(world)
-      found(world, [host], snapshotOf(world, words.includes('bumped')), 'hand', id)
+      const hasSameId = words.includes('with-the-same-id')
+      const data = found(
+        world,
+        [host],
+        snapshotOf(world, words.includes('bumped')),
+        'hand',
+        hasSameId ? world.cluster.id : undefined,
+      )
+      const [own] = data.entry.members
+      if (hasSameId && host.at === 0 && host.kept.data) data.id = own.id = host.kept.data.id
+      const others = votersOf(world.acknowledged).filter((one) => one.host !== host.name)
+      if (words.includes('for-all') && votes(world, host))
+        data.entry.members = [own, ...others.map((one) => ({ ...one, id: newId(world) }))]
     },
+  },
+  'forces-new-cluster': {
+    sees: (world, host) =>
+      !world.leader &&
+      host.isUp &&
+      isAtHand(world, host) &&
+      host.data.cluster === world.cluster &&
+      votes(world, host) &&
+      !!ownMember(host) &&
+      !world.pool.some(({ work }) => work),
+    change(world, host) {
+      const { entry } = host.data
+      const own = { ...ownMember(host), isLearner: false }
+      const removed = [...entry.removed, ...entry.members.flatMap(({ id }) => (id === own.id ? [] : id))]
+      host.data.entry = { ...entry, parent: entry, index: entry.index + 1, members: [own], removed }
+      useCluster(world, begin(world, host, 'forced').data)
+      for (const other of world.pool)
+        Object.assign(other, { snapshot: undefined }, other !== host && { data: undefined })
+    },
+  },
+  'is-made-a-voter': {
+    sees: (world, host) =>
+      isSpare(world, host) &&
+      world.blocks.length === 0 &&
+      world.acknowledged.members.every((one) => serves(hostNamed(world, one.host))) &&
+      namesOf(world.pool.filter((one) => votes(world, one))),
+    change: (world, host) =>
+      addMember(world, world.leader, host.name, false) ??
+      Object.assign(host, { manifests: 'all', data: undefined }),
   },
   'restores-all': {
     sees: (world) => namesOf(world.pool.filter((host) => isMaster(world, host))),
@@ -234,7 +276,15 @@ const works: Record<string, { sees(world: World, host: Host): unknown; change: C
       const data = { keys: new Map(keys).set(recoveryKey, record), revision: latest + revisionsPerGeneration }
       useCluster(world, found(world, survivors, data, 'holdfast', id))
       for (const host of survivors)
-        Object.assign(host, { manifests: 'all', hasSpareManifests: false, isHanging: false })
+        Object.assign(host, {
+          manifests: 'all',
+          hasSpareManifests: false,
+          isHanging: false,
+          memory: host.memory && { generation: 0 },
+        })
+      // A recovery ends every experiment on a master.
+      for (const host of world.pool)
+        if (host.kept?.manifests !== 'none') endings['ends-restore'](world, host, [], [])
       pastOf(world).hasVacated = true
     },
   },

@@ -55,6 +55,8 @@ const kinds: [weight: number, Target, begin: string, end?: string][] = [
   [1, 'pool', 'moves-manifest', 'returns-manifest'],
   [4, 'pool', 'restores MANNER', 'ends-restore'],
   [1, 'pool', 'restores-all MANNER'],
+  [2, 'pool', 'forces-new-cluster', 'removes-flag'],
+  [1, 'pool', 'is-made-a-voter'],
 ]
 
 export type Random = <T>(choices: readonly T[]) => T
@@ -99,7 +101,7 @@ export function randomFaults(
       )
       .replace('PORT', () => pick(['', '', '2379', '2380']))
       .replace('MANNER', () =>
-        [pick(['', 'bumped']), pick(['', 'in-a-pod']), pick(['', '', 'with-the-same-id'])].join(' '),
+        [pick(['', 'bumped']), pick(['', 'in-a-pod']), pick(['', 'for-all', 'with-the-same-id'])].join(' '),
       )
     atMs += 1000 * pick([0, 10, 40, 70, 80, 90, 150, 300])
     // Healing waits an hour for an administrator.
@@ -121,7 +123,13 @@ export function randomFaults(
   })
 }
 
-export function randomHistory(seed: number): History {
+const verbs = kinds.map(([, , begin]) => begin.split(' ')[0])
+
+/**
+ * Every other history has only a few kinds of faults, so that rare combinations come up more often.
+ * @param only those kinds, instead of random ones
+ */
+export function randomHistory(seed: number, only?: readonly string[]): History {
   const pick = randomFrom(seed)
   const [masters, spares, hasPower] = [pick([3, 3, 5]), pick([0, 1, 1, 1, 2]), pick([true, false, false])]
   const names = [...'abcdefg']
@@ -133,7 +141,9 @@ export function randomHistory(seed: number): History {
   const options = [hasPower && 'power', pick([false, 'old-etcd']), pick([false, `zones ${zones}`])].filter(
     Boolean,
   )
-  return { hosts, options, faults: randomFaults(pick, hosts, pick([1, 2, 3, 3, 4, 4, 5, 6])) }
+  const allowed = only ?? pick([verbs, ['dies', pick(verbs), pick(verbs), pick(verbs)]])
+  const count = pick([1, 2, 3, 3, 4, 4, 5, 6])
+  return { hosts, options, faults: randomFaults(pick, hosts, count, (verb) => allowed.includes(verb)) }
 }
 
 export const eventsOf = (faults: readonly Fault[]): { line: string; atMs: number }[] =>
@@ -185,14 +195,18 @@ export interface Finding {
   story: string[]
 }
 
-/**
- * Plays these seeds, and yields each history that breaks a promise, shrunk.
- * @param only skips the histories whose story does not match
- */
-export async function* search(firstSeed: number, count: number, only = /./): AsyncGenerator<Finding> {
+/** Narrows a search, to save time. */
+export interface Focus {
+  verbs: string[]
+  /** Matches the story, with `; ` between its lines. */
+  story?: RegExp
+}
+
+/** Plays these seeds, and yields each history that breaks a promise, shrunk. */
+export async function* search(firstSeed: number, count: number, focus?: Focus): AsyncGenerator<Finding> {
   for (let seed = firstSeed; seed < firstSeed + count; seed++) {
-    const history = randomHistory(seed)
-    if (!only.test(storyOf(history).join('; '))) continue
+    const history = randomHistory(seed, focus?.verbs)
+    if (focus?.story?.test(storyOf(history).join('; ')) === false) continue
     const [promise] = (await play(storyOf(history))).broken
     if (promise)
       yield { seed, promise, story: (await play(storyOf(await shrink(history, promise)))).answered }

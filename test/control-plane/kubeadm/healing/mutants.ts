@@ -1,166 +1,213 @@
+import type { Focus } from './history.ts'
+
 /* Each rule of healing, and the change of the source that takes it away. Without it, the search must find a history. */
 
-export interface Mutant {
+export interface Mutant extends Focus {
   file: string
   from: string
   to: string
-  /** Histories without these words are skipped, to save time. */
-  only: RegExp
 }
 
 const core = (name: string): string => `src/core/healing/${name}.ts`
 const agent = (name: string): string => `src/control-plane/kubeadm/agent/${name}.ts`
-const without = (file: string, from: string, to: string, only: RegExp): Mutant => ({ file, from, to, only })
+const without = (file: string, from: string, to: string, verbs: string, story?: RegExp): Mutant => ({
+  file,
+  from,
+  to,
+  verbs: verbs.split(' '),
+  story,
+})
 
 export const mutants: Record<string, Mutant> = {
   'a host stays with its cluster': without(
     core('cluster'),
     'largestFirst.find((one) => !whyNotFollowed(evidence, one))',
     'serving.toSorted((one, other) => other.generation - one.generation)[0]',
-    /restores bumped/,
+    'dies restores',
+    /bumped/,
   ),
   'only a recovery vouches for a later generation': without(
     core('cluster'),
     'cluster.isRecovered && cluster.generation >',
     'cluster.generation >',
-    /restores bumped/,
+    'dies restores',
+    /bumped/,
   ),
   'hosts follow a recovery': without(
     core('cluster'),
     'const cluster = recovered ??',
     'const cluster =',
+    'dies recovers',
     /recovers/,
   ),
   'a single voter is not followed': without(
     core('cluster'),
     'const isAlone = voters === 1 && masters > 1',
     'const isAlone = false',
-    /restores[^;]*same-id/,
+    'dies restores',
+    /same-id/,
+  ),
+  'a single voter is no member of a larger cluster': without(
+    core('cluster'),
+    '!etcd.isAlone ||',
+    'true ||',
+    'dies restores',
+    /a restores[^;]*same-id/,
+  ),
+  "a silent member with another cluster's data pauses healing": without(
+    agent('healing'),
+    'hasMember && hasOtherData',
+    'false',
+    'restores',
+    /spares.*for-all/,
+  ),
+  'a doubt pauses healing': without(
+    core('pool'),
+    'operatorsWorkIn(pool) ?? doubtIn(pool)',
+    'operatorsWorkIn(pool)',
+    'dies restores forces-new-cluster',
+    /spares/,
   ),
   'a rival holds healing': without(
     core('pool'),
-    'return pool.rival ?? foreignChangeIn(pool)',
-    'return foreignChangeIn(pool)',
+    ' ?? pool.rival ?? foreignChangeIn(pool)',
+    ' ?? foreignChangeIn(pool)',
+    'dies restores',
     /restores/,
   ),
   "a spare's own manifests are left alone": without(
     core('own'),
     ' || own.wasSpare',
     '',
-    /restores[^;]*in-a-pod/,
+    'restores',
+    /in-a-pod/,
   ),
   'a host keeps an incomplete set of manifests': without(
     core('own'),
     ' || !own.hasEveryManifest',
     '',
-    /moves-manifest/,
+    'moves-manifest',
   ),
   'a host that an administrator has removed does not stand by': without(
     core('own'),
     ' && !foreignChangeIn(pool)',
     '',
-    /is-removed/,
+    'is-removed',
   ),
   "an administrator's vacancy is not filled": without(
     core('decide'),
     'Math.max(foreignChangeMs, afterMs)',
     'afterMs',
-    /is-(removed|reset)/,
+    'is-removed',
   ),
   'a voter that has just been added may start': without(
     core('decide'),
     'host.member?.isAwaited',
     'false',
-    /is-removed/,
+    'is-removed',
   ),
   'a voter beyond the declared number is removed': without(
     core('decide'),
     'const unserved = situation.masters - servingIn(situation).length',
     'const unserved = downIn(situation).length',
-    /is-added/,
+    'dies is-made-a-voter',
+    /spares.*voter/,
   ),
   'a voter that stands by joins again': without(
     core('decide'),
     "(isStandingBy ? 'it stands by as a spare' : undefined)",
     'undefined',
-    /is-(added|reverted)/,
+    'dies is-removed is-snapshotted',
+    /spares/,
   ),
   "a successor's links are tested": without(
     core('decide'),
     '.filter((host) => isTested(situation, host))',
     '',
-    /refuses|is-cut-from|cannot-reach/,
+    'dies refuses cannot-reach',
+    /spares/,
   ),
   "a successor's disk is tested": without(
     agent('self-test'),
     'isStandingBy ? diskProblem(isNeeded) : undefined',
     'undefined',
-    /read-only/,
+    'dies turns-read-only',
+    /spares/,
   ),
   'each removal has its own successor': without(
     core('decide'),
     'isLenient(situation) ? Math.min(1, unserved) : unserved',
     'Math.min(1, unserved)',
+    'dies',
     /,e spares.*old-etcd/,
   ),
   'keys are compared': without(
     core('successor'),
     'return count(report?.keys) >= Math.max(1, ...all.map(count))',
     'return true',
-    /keys/,
+    'dies has-other-keys loses-data',
   ),
   'leadership moves to a voter with better links': without(
     core('decide'),
     'situation.betterLeader.countedMs >= noticeMs',
     'false',
+    'is-cut-from',
     /a is-cut-from/,
   ),
   'a learner that does not answer gives way': without(
     core('decide'),
     'countedMs >= startsWithinMs',
     'false',
-    /cannot-join/,
+    'dies cannot-join',
+    /spares.*cannot-join/,
   ),
   'a single voter finishes a swap': without(
     core('cluster'),
     ' && !cluster.isSwapping',
     '',
-    /is-(reset|removed)/,
+    'dies is-reset sleeps-after-record cannot-join',
+    /,c spares/,
   ),
   'a zone with the quorum is named': without(
     core('warnings'),
     '    zoneWarning(situation),\n',
     '',
+    'dies',
     /spares.*zones/,
   ),
   'an agent that has stalled decides again': without(
     agent('lead'),
     ' && host.nowMs() - atMs < noticeMs',
     '',
-    /sleeps-before/,
+    'dies sleeps-before-record has-other-keys',
+    /sleeps/,
   ),
   '"off" counts only after "on"': without(
     core('power'),
     'isConfirmed(situation.confirmed, host)',
     'true',
+    'is-cloned is-cut-off',
     /power.*is-cloned/,
   ),
   'a spare is no worker': without(
     core('power-watch'),
     ' && !spares.includes(name)',
     '',
-    /spares.*power.*x,y\S* is-cut-off/,
+    'is-cut-off',
+    /spares.*power/,
   ),
   'a worker stays on unless another could take its pods': without(
     core('power-watch'),
     'all.length < 2 || hasRoom',
     'true',
-    /power.*[xy] dies/,
+    'dies is-cut-off',
+    /x,y power.*[xy] dies/,
   ),
   'a master is switched on without a quorum': without(
     agent('power-undo'),
     '!mayBeOff(entries[name])',
     'true',
-    /power/,
+    'dies is-cut-off freezes',
+    /,c workers.*power/,
   ),
 }

@@ -74,7 +74,7 @@ function fence(world: World, self: Host, input: string): string {
 
 export function powerControl(world: World, self: Host, pool: readonly object[], healer: Healer) {
   const read = (key: string, { serializable = false } = {}) => {
-    if (!self.isUp || !(serializable || serves(self))) throw new Error('no quorum')
+    if (!self.isUp || !self.isReady || !(serializable || serves(self))) throw new Error('no quorum')
     return self.data.entry?.keys.get(key)
   }
   const etcd = {

@@ -18,6 +18,8 @@ import {
 
 /** The time that a snapshot takes to reach a new member. */
 const learnsInMs = 10_000
+/** The time that kubelet takes to start an administrator's pod on a spare. */
+const podStartsInMs = 10_000
 
 export const ownMember = ({ data }: Host): Member | undefined =>
   data?.entry?.members.find(({ id }) => id === data.id)
@@ -44,8 +46,11 @@ const countVoters = (entry: Entry, hosts: readonly Host[]): number =>
 function startMembers(world: World): void {
   for (const host of world.pool) {
     const hasManifest = host.manifests === 'all' || host.manifests === 'etcd' || host.work === 'restored'
+    const isPodPending =
+      host.work === 'restored' && host.manifests === 'etcd' && world.nowMs - host.workSinceMs < podStartsInMs
     const starts =
       hasManifest &&
+      !isPodPending &&
       runs(world, host) &&
       host.isMounted &&
       !host.isReadOnly &&
@@ -63,7 +68,10 @@ function startMembers(world: World): void {
         peer.isUp && peer.data.entry?.removed.includes(host.data.id) && dials(world, host, peer, 2380),
     )
   for (const host of world.pool.filter((one) => one.isUp && isRemoved(one))) host.isUp = false
-  for (const host of world.pool) if (!host.isUp) host.match = undefined
+  for (const host of world.pool.filter(({ isUp }) => !isUp)) {
+    host.match = undefined
+    host.isReady &&= host.isFrozen || host.isHanging
+  }
 }
 
 /** An empty member asks its peers for the ID that belongs to its address. */
@@ -119,6 +127,7 @@ function commit(world: World, leader: Host, change: Partial<Entry>): void {
     follower.data.entry = entry
     follower.data.term = term
     follower.leader = leader
+    follower.isReady = true
     if (follower !== leader) follower.match = undefined
     leader.match.set(follower.data.id, entry.index)
   }

@@ -1,6 +1,16 @@
 import type { OwnStep } from '../../../../src/core/healing/own.ts'
 import { serves } from './raft.ts'
-import { type Host, hostNamed, isFullyLinked, memberOn, runs, votersOf, votes, type World } from './world.ts'
+import {
+  type Host,
+  hostNamed,
+  isFullyLinked,
+  memberOn,
+  runs,
+  usualVersion,
+  votersOf,
+  votes,
+  type World,
+} from './world.ts'
 
 /* What no single step of an agent may do. These rules see the whole world, which no agent does. */
 
@@ -13,6 +23,10 @@ interface Past {
   unusableMs: Map<Host, number>
   /** When each last had the cluster's keys. */
   currentKeysMs: Map<Host, number>
+  /** When an administrator's restore on each was last hidden from the agents. */
+  hiddenMs: Map<Host, number>
+  /** Since when this leader has had a learner that does not run, although a spare could take its place. */
+  waiting?: { leader: Host; learner: Host; sinceMs: number }
   /** Healing has tried to remove a member, or a recovery has left places empty. */
   hasVacated: boolean
 }
@@ -25,6 +39,7 @@ export function pastOf(world: World): Past {
       soundMs: new Map(),
       unusableMs: new Map(),
       currentKeysMs: new Map(),
+      hiddenMs: new Map(),
       hasVacated: false,
     })
   return pasts.get(world)
@@ -35,7 +50,7 @@ const servingIn = (world: World): Host[] =>
 
 /** Call it after each round. */
 export function watchHosts(world: World): void {
-  const { soundMs, unusableMs, currentKeysMs } = pastOf(world)
+  const { soundMs, unusableMs, currentKeysMs, hiddenMs } = pastOf(world)
   const serving = servingIn(world)
   for (const host of world.pool) {
     const isPrepared = host.manifests === 'none' && host.hasSpareManifests && !host.lacks && !host.work
@@ -49,35 +64,81 @@ export function watchHosts(world: World): void {
       !voter.agent.isStalled &&
       world.pool.every((other) => isFullyLinked(world, voter, other))
     if (!host.isUp || !serving.some(couldLead)) unusableMs.set(host, world.nowMs)
+    const canTell =
+      hasWorkingAgent(world, host) &&
+      !host.isReadOnly &&
+      serving.every((voter) => isFullyLinked(world, host, voter))
+    if (host.work !== 'restored' || !host.isUp || !(host.isReady || canTell)) hiddenMs.set(host, world.nowMs)
   }
+  watchLearner(world)
+}
+
+const hasWorkingAgent = (world: World, host: Host): boolean =>
+  runs(world, host) && !!host.agent && !host.agent.isStalled
+
+/** With a learner that does not run, the cluster stays a voter short. */
+function watchLearner(world: World): void {
+  const [past, { leader, pool }] = [pastOf(world), world]
+  const learner = pool.find((host) => memberOn(world, host)?.isLearner && !host.isUp)
+  const isUndisturbed = (host: Host): boolean =>
+    host === learner ||
+    (hasWorkingAgent(world, host) &&
+      !host.pause &&
+      !host.work &&
+      host.keys === world.keys &&
+      host.version === usualVersion &&
+      host.files === 'common')
+  const isReady = (host: Host): boolean =>
+    host !== learner && !host.cannotJoin && past.soundMs.get(host) === world.nowMs
+  if (
+    !leader ||
+    !learner ||
+    learner.isHanging ||
+    learner.pause ||
+    learner.work ||
+    world.blocks.length > 0 ||
+    !pool.every(isUndisturbed) ||
+    !pool.some(isReady)
+  )
+    past.waiting = undefined
+  else if (past.waiting?.leader !== leader || past.waiting.learner !== learner)
+    past.waiting = { leader, learner, sinceMs: world.nowMs }
+  else
+    breaks(
+      world,
+      'waits for a learner although another host is ready',
+      world.nowMs - past.waiting.sinceMs > 5 * 60_000,
+    )
 }
 
 const breaks = (world: World, rule: string, is: unknown): void => void (is && world.harm.add(rule))
 
 /** @param isLate the agent has stalled since it decided, so only etcd's own checks protect the cluster */
 export function checkRemoval(world: World, via: Host, id: string, isLate: boolean): void {
-  const { soundMs, unusableMs } = Object.assign(pastOf(world), { hasVacated: true })
+  const { soundMs, unusableMs, hiddenMs } = Object.assign(pastOf(world), { hasVacated: true })
   const member = votersOf(world.acknowledged).find((one) => one.id === id)
   if (!member || isLate || via.data.cluster !== world.cluster) return
   const host = hostNamed(world, member.host)
   const isRecent = (atMs = Number.NEGATIVE_INFINITY): boolean => world.nowMs - atMs <= noticeMs
   breaks(world, "interferes with an administrator's work", !member.isStarted && isRecent(member.addedMs))
   const isUseless = !host.data || host.panics || servingIn(world).length >= world.layout.masters.length
+  const successors = world.pool.filter((one) => isRecent(soundMs.get(one))).length
+  // A host that has lost its data is its own successor.
+  const returning = world.pool.filter(
+    (one) => !votes(world, one) && one.manifests !== 'none' && runs(world, one),
+  ).length
+  const vacancies = world.layout.masters.length - votersOf(world.acknowledged).length + 1
   breaks(
     world,
     'removes a master without a tested successor',
-    !isUseless && !world.pool.some((one) => isRecent(soundMs.get(one))),
+    !isUseless && (successors === 0 || successors + returning < vacancies),
   )
   breaks(world, 'removes a healthy master', !isRecent(unusableMs.get(host)))
   breaks(
     world,
     "interferes with an administrator's work",
     world.pool.some(
-      (one) =>
-        one.work === 'restored' &&
-        one.isUp &&
-        isFullyLinked(world, via, one) &&
-        world.nowMs - one.workSinceMs > noticeMs,
+      (one) => one.work === 'restored' && isFullyLinked(world, via, one) && !isRecent(hiddenMs.get(one)),
     ),
   )
 }
@@ -94,6 +155,7 @@ export function checkAddition(world: World, via: Host): void {
     'grows a cluster that was restored on the side',
     cluster.origin === 'hand' && cluster !== world.cluster && via.work === 'restored',
   )
+  breaks(world, 'grows a cluster that its next restart would shrink', via.work === 'forced')
   breaks(
     world,
     'fills a place that an administrator has emptied',
@@ -110,7 +172,8 @@ export function checkPromotion(world: World, host: Host): void {
 
 export function checkOwnStep(world: World, host: Host, step: OwnStep): void {
   if (step === 'start-control-plane') return
-  const isVoter = votes(world, host) && host.data?.id === memberOn(world, host).id
+  const isVoter =
+    votes(world, host) && host.data?.cluster === world.cluster && host.data.id === memberOn(world, host).id
   breaks(world, "sets a voter's data aside", isVoter)
   breaks(
     world,

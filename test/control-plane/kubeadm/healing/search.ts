@@ -17,7 +17,7 @@ if (mutant)
   })
 
 const { search } = await import('./history.ts')
-for await (const { seed, promise, story } of search(Number(firstSeed), Number(count), mutant?.only)) {
+for await (const { seed, promise, story } of search(Number(firstSeed), Number(count), mutant)) {
   console.log([`= seed ${seed}: healing ${promise}`, ...story].join('\n'))
   process.exit(1)
 }

@@ -62,7 +62,15 @@ const repairs = [
     'can-join',
     'has-everything',
   ],
-  ...['gets-controller', 'ends-restore', 'returns-manifest', 'is-added', 'is-joined', 'is-updated'],
+  ...[
+    'gets-controller',
+    'ends-restore',
+    'removes-flag',
+    'returns-manifest',
+    'is-added',
+    'is-joined',
+    'is-updated',
+  ],
 ]
 
 /** @returns the lines of the story with the answers that the agents give, and the promises that they break */

@@ -43,7 +43,7 @@ export interface Disk {
   manifests: 'none' | 'etcd' | 'no-etcd' | 'all'
   hasSpareManifests: boolean
   data?: Data
-  memory?: { generation: number; clusterId?: string; isSpare?: boolean }
+  memory?: { generation: number; clusterId?: string; formerId?: string; isSpare?: boolean }
   /** Undefined after `kubeadm reset`. */
   keys?: string
   version: string
@@ -80,7 +80,7 @@ export interface Host extends Disk {
   isListening: boolean
   snapshot?: Disk
   /** What an administrator is in the middle of. */
-  work?: 'removed' | 'adding' | 'reset' | 'joining' | 'restored'
+  work?: 'removed' | 'adding' | 'reset' | 'joining' | 'restored' | 'forced'
   workSinceMs: number
   /** The disk from before an administrator's restore. */
   kept?: Disk
@@ -89,6 +89,8 @@ export interface Host extends Disk {
   node: { heardMs: number; unheardMs: number; bootedMs: number; taints: object[]; taintedMs: number }
   /** The results of raft's last round. A leader knows how far each member's log has come. */
   isUp: boolean
+  /** It has had a leader since it started. Until then, etcd answers no client. */
+  isReady: boolean
   panics: boolean
   leader?: Host
   match?: Map<string, number>
@@ -152,6 +154,7 @@ export function newWorld(layout: Layout): World {
       ...{ pause: undefined, isDrilled: false, hasAgent: true, agent: undefined, stall: undefined },
       ...{ isListening: false, snapshot: undefined, work: undefined, workSinceMs: 0, kept: undefined },
       ...{ isControllerStale: false, isUp: false, panics: false, leader: undefined, match: undefined },
+      isReady: false,
       followers: [],
       node: { heardMs: 0, unheardMs: 0, bootedMs: -1e9, taints: [], taintedMs: 0 },
     }),
@@ -185,7 +188,7 @@ export function found(
   const entry = { index: 1, term: 1, members, removed: [], keys, revision }
   for (const [at, host] of hosts.entries()) {
     host.data = { cluster, id: members[at].id, term: 1, entry, learnedMs: 0 }
-    Object.assign(host, { match: undefined, isListening: false })
+    Object.assign(host, { match: undefined, isReady: false, isListening: false })
   }
   return hosts[0].data
 }
@@ -213,6 +216,7 @@ export function boot(world: World, host: Host): void {
     isDead: false,
     isOff: false,
     isFrozen: false,
+    isReady: false,
     match: undefined,
   })
   endAgent(world, host)
