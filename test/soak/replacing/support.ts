@@ -25,13 +25,13 @@ export const freeze = async (machine: Machine): Promise<void> =>
   freezeGroup(await pidOf(machine), machineName(home(), machine.id))
 
 /** @param pid of the first process of the machine with this name */
-export function freezeGroup(pid: number, name: string): void {
+export function freezeGroup(pid: number, name: string, isFrozen = true): void {
   const groups = readFileSync(`/proc/${pid}/cgroup`, 'utf8')
   const isVersion2 = existsSync('/sys/fs/cgroup/cgroup.controllers')
   const line = groups.split('\n').find((one) => isVersion2 || one.includes(':freezer:')) ?? ''
   const group = defined(groupInside(line, name), `control group of ${name}`)
-  if (isVersion2) writeFileSync(`/sys/fs/cgroup/${group}/cgroup.freeze`, '1')
-  else writeFileSync(`/sys/fs/cgroup/freezer/${group}/freezer.state`, 'FROZEN')
+  if (isVersion2) writeFileSync(`/sys/fs/cgroup/${group}/cgroup.freeze`, isFrozen ? '1' : '0')
+  else writeFileSync(`/sys/fs/cgroup/freezer/${group}/freezer.state`, isFrozen ? 'FROZEN' : 'THAWED')
 }
 
 /** Starts a command, and sends it a signal as soon as its progress says this. */
