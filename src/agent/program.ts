@@ -22,12 +22,22 @@ export function reportWaiting(part: string, reason: string | undefined): void {
   print(reason === undefined ? `${part}: done` : `${part}: ${reason}`)
 }
 
+const growthBytes = 2.5e6
+
 /**
- * V8 lets an idle heap grow for a long time before it collects garbage. The agent shares its machine with a control
- * plane, so it collects once a minute, which takes a few milliseconds.
+ * V8 lets an idle heap grow for a long time before it collects garbage, and does not count the memory of closed TLS
+ * connections. The agent shares its machine with a control plane, so it collects once a minute, and whenever it has
+ * grown. That takes a few milliseconds.
  */
 export function collectGarbage(): void {
-  setInterval(() => globalThis.gc?.(), 60_000).unref()
+  let last = { atMs: performance.now(), bytes: 0 }
+  setInterval(() => {
+    const [atMs, bytes] = [performance.now(), process.memoryUsage.rss()]
+    const isDue = atMs - last.atMs >= 60_000 || bytes - last.bytes >= growthBytes
+    if (isDue) globalThis.gc?.()
+    // V8 returns the pages a moment later.
+    last = isDue ? { atMs, bytes } : { ...last, bytes: Math.min(bytes, last.bytes) }
+  }, 1_000).unref()
 }
 
 /** Runs the agent's program with the task that its arguments name, if any. */

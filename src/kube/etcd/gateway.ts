@@ -1,5 +1,6 @@
 import { Agent } from 'node:https'
 import { isIP } from 'node:net'
+import type { SecureContext } from 'node:tls'
 import { messageOf } from '../../base/errors.ts'
 import { ConnectionError, readText, sendRequest } from '../../base/system/http.ts'
 import { EtcdError, etcdErrorKind } from './errors.ts'
@@ -23,6 +24,8 @@ export interface EtcdConnection extends EtcdIdentity {
   lookup?: (host: string) => string | undefined
   /** URL of an HTTPS proxy. */
   proxy?: string | undefined
+  /** Made from the same identity. Without it, each attempt to connect parses the certificates again. */
+  secureContext?: SecureContext
 }
 
 /** A dead machine does not respond at all. After this time the next endpoint is tried. */
@@ -54,6 +57,7 @@ export function openGateway(connection: EtcdConnection): Gateway {
     ca: connection.ca,
     cert: connection.cert,
     key: connection.key,
+    secureContext: connection.secureContext,
     ...(connection.proxy ? { proxyEnv: { HTTPS_PROXY: connection.proxy } } : {}),
   })
   const defaultTimeoutMs = connection.timeoutMs ?? 5_000

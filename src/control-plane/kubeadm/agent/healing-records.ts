@@ -26,13 +26,18 @@ export const hostReportFormat: Format<HostReport> = jsonFormat(
   }),
 )
 
-/** A record that came with a snapshot names another generation or another cluster. */
-type StoredRecord = HealingRecord & { generation: number; clusterId?: string | undefined }
+/** A record that came with a snapshot names another generation, another cluster, or an index that the new log has not reached. */
+interface StoredRecord extends HealingRecord {
+  generation: number
+  clusterId?: string | undefined
+  raftIndex?: number | undefined
+}
 
 export const healingRecordFormat: Format<StoredRecord> = jsonFormat(
   object<StoredRecord>({
     generation: number,
     clusterId: optional(string),
+    raftIndex: optional(number),
     swap: optional(listOf(string)),
     failures: optional(mapOf(number)),
     attempts: number,

@@ -67,6 +67,7 @@ const reportEveryMs = 5_000
 interface ReadCluster extends ServingCluster {
   members: EtcdMember[]
   client: PoolEtcd
+  raftIndex: number
   items: ReadonlyMap<string, { value: string; modRevision: number }>
   record: HealingRecord
 }
@@ -126,7 +127,7 @@ export function poolObserver(
       store: (next) =>
         client.putIfRevision(
           recordKey,
-          healingRecordFormat.write({ ...next, generation, clusterId }),
+          healingRecordFormat.write({ ...next, generation, clusterId, raftIndex: cluster.raftIndex }),
           items.get(recordKey)?.modRevision ?? 0,
         ),
       report: (report) => write(client, report),
@@ -157,8 +158,11 @@ async function readClusters(self: string, probes: readonly Probe[]): Promise<Rea
     const isRecovered =
       !!recovery && recoveryRecordFormat.tryParse(recovery.value, recoveryKey)?.clusterId === etcd.clusterId
     const found = stored && healingRecordFormat.tryParse(stored.value, recordKey)
+    const raftIndex = probe.status?.raftIndex ?? 0
     const isOwn =
-      found?.generation === etcd.generation && (found.clusterId ?? etcd.clusterId) === etcd.clusterId
+      found?.generation === etcd.generation &&
+      (found.clusterId ?? etcd.clusterId) === etcd.clusterId &&
+      (found.raftIndex ?? 0) <= raftIndex
     // Healing completes what a recovery has founded, unless that is a single voter.
     const first = isRecovered && members.length > 1 ? { ...emptyRecord, swap: [] } : emptyRecord
     // Agents of earlier releases name no cluster, and record only whom they have removed.
@@ -168,6 +172,7 @@ async function readClusters(self: string, probes: readonly Probe[]): Promise<Rea
       ...etcd,
       members,
       client,
+      raftIndex,
       items,
       record,
       isRecovered,

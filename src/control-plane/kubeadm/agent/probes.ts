@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { createSecureContext } from 'node:tls'
 import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { ports } from '../../../base/constants.ts'
 import { type EtcdClient, etcdClient } from '../../../kube/etcd/client.ts'
@@ -20,8 +21,14 @@ export function prober(self: string, addresses: readonly PoolAddress[]): () => P
     const tls = await readEtcdClientPki()
     if (tls.cert === clients.cert) return clients.all
     for (const { client } of clients.all) client.close()
+    const secureContext = createSecureContext(tls)
     const open = ({ address }: PoolAddress): EtcdClient =>
-      etcdClient({ ...tls, endpoints: [`https://${address}:${ports.etcd.main.client}`], timeoutMs })
+      etcdClient({
+        ...tls,
+        secureContext,
+        endpoints: [`https://${address}:${ports.etcd.main.client}`],
+        timeoutMs,
+      })
     clients = { cert: tls.cert, all: addresses.map((host) => ({ ...host, client: open(host) })) }
     return clients.all
   }

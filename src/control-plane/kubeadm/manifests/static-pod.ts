@@ -49,6 +49,16 @@ const probes = ['livenessProbe', 'readinessProbe', 'startupProbe'] as const
 /** @throws if the text is not YAML. The error does not quote it, because a variable may have a password. */
 export const parsePod = (manifest: string): StaticPod => parseKubernetesYaml<StaticPod | null>(manifest) ?? {}
 
+const recentPods = new Map<string, StaticPod>()
+
+/** The agent asks about the same few manifests every second or two. The result is shared, so it must not be changed. */
+function sharedPod(manifest = ''): StaticPod {
+  if (recentPods.size > 16) recentPods.clear()
+  const pod = recentPods.get(manifest) ?? parsePod(manifest)
+  recentPods.set(manifest, pod)
+  return pod
+}
+
 export const containersOf = ({ spec }: StaticPod): Container[] => [
   ...(spec?.containers ?? []),
   ...(spec?.initContainers ?? []),
@@ -76,9 +86,8 @@ export function flagsOf(container: Container): Flag[] {
 
 /** Of a repeated flag, the last value counts. */
 export const flagIn = (manifests: Manifests, component: Component, name: string): string | undefined =>
-  flagsOf(mainContainer(parsePod(manifests[component] ?? ''), component)).findLast(
-    (flag) => flag.name === name,
-  )?.value
+  flagsOf(mainContainer(sharedPod(manifests[component]), component)).findLast((flag) => flag.name === name)
+    ?.value
 
 export const apiPortIn = (manifests: Manifests): number =>
   Number(flagIn(manifests, 'kube-apiserver', 'secure-port') ?? ports.apiserver)
@@ -91,7 +100,7 @@ export function ownApiserverUrl(manifests: Manifests): string {
 
 /** Where kubelet asks whether a component is ready, or else alive. */
 export function probeUrlIn(manifest: string, component: Component): string | undefined {
-  const { readinessProbe, livenessProbe, ports: named } = mainContainer(parsePod(manifest), component)
+  const { readinessProbe, livenessProbe, ports: named } = mainContainer(sharedPod(manifest), component)
   const target = readinessProbe?.httpGet ?? livenessProbe?.httpGet
   if (!target) return undefined
   const { scheme = 'http', host = '127.0.0.1', port, path = '/' } = target
@@ -167,7 +176,7 @@ export function onHost(inPod: string, mounts: readonly Mount[]): string | undefi
 
 /** etcd's data on the host. After a manual restore, it is often not where kubeadm's configuration says. */
 export function dataFolderIn(manifests: Manifests): string {
-  const pod = parsePod(manifests.etcd ?? '')
+  const pod = sharedPod(manifests.etcd)
   const inPod = flagIn(manifests, 'etcd', 'data-dir') ?? '/var/lib/etcd'
   return onHost(inPod, mountsOf(pod, mainContainer(pod, 'etcd'))) ?? inPod
 }

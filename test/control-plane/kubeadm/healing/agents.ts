@@ -163,6 +163,7 @@ function probe(world: World, self: Host, host: Host, client: PoolEtcd): Probe {
     ...{ clusterId: data.cluster.id, memberId: data.id, leaderId: leader?.data.id, raftTerm: data.term },
     ...{
       revision: data.entry.revision,
+      raftIndex: data.entry.index,
       dbSizeBytes: 1,
       version: world.layout.isOldEtcd ? '3.6.10' : '3.6.11',
     },
@@ -261,6 +262,8 @@ function takeStep(world: World, host: Host, step: OwnStep): void {
     'start-control-plane': [{ manifests: 'all', hasSpareManifests: false }, 'starts its control plane'],
   }[step]
   Object.assign(host, change)
+  if (step === 'stand-by' && host.work === 'restored')
+    Object.assign(host, { work: undefined, kept: undefined })
   world.events.push(`${host.name} ${words}`)
   runRaft(world)
 }

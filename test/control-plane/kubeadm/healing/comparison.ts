@@ -3,7 +3,7 @@ import { runAgents } from './agents.ts'
 import { applyLine, continueWork } from './faults.ts'
 import { runKubernetes } from './power.ts'
 import { runRaft, serves } from './raft.ts'
-import { watchHosts } from './rules.ts'
+import { pastOf, watchHosts } from './rules.ts'
 import {
   type Host,
   isFullyLinked,
@@ -35,14 +35,21 @@ const hasMemberData = (world: World, host: Host): boolean =>
   !!host.data.entry &&
   !host.panics
 
+const isUnfit = (world: World, host: Host): boolean =>
+  host.cannotJoin || !!host.lacks || host.keys !== world.keys || host.files !== 'common'
+
 function isFaulty(world: World, host: Host): boolean {
   const isDown = host.isOff ? host.isDead : !runs(world, host)
   const isBroken = host.isHanging || !host.isMounted || host.isReadOnly || host.manifests === 'no-etcd'
-  const isUnfit = host.cannotJoin || !!host.lacks || host.keys !== world.keys || host.files !== 'common'
   const hasLostData = votes(world, host) && !hasMemberData(world, host)
   const isLeftOut = !!host.data && host.data.cluster !== world.cluster
   return (
-    isDown || isBroken || isUnfit || hasLostData || isLeftOut || world.nowMs - host.switchedOffMs < restartMs
+    isDown ||
+    isBroken ||
+    isUnfit(world, host) ||
+    hasLostData ||
+    isLeftOut ||
+    world.nowMs - host.switchedOffMs < restartMs
   )
 }
 
@@ -133,8 +140,20 @@ export function comparison(layout: Layout) {
     return healed.events.splice(0)
   }
 
+  /** The exception for spares: one that has become a master is down, and its predecessor may not take its place again. */
+  function cannotSwapBack(): boolean {
+    const down = healed.pool.filter((host) => votes(healed, host) && !serves(host))
+    const isLeftOut = (host: Host): boolean =>
+      votes(plain, host) && !votes(healed, host) && isUnfit(healed, host)
+    return (
+      down.some((host) => !votes(plain, host)) &&
+      (healed.pool.some(isLeftOut) || (layout.isOldEtcd && down.length > 1))
+    )
+  }
+
   function whyWeaker(): string | undefined {
     if (!plain.leader || outage?.isInSwap || !isTolerable(healed)) return undefined
+    if (cannotSwapBack()) return undefined
     const isNew = (host: Host): boolean => !founders.has(host.data.id)
     const [without, own] = [weaknessOf(plain, () => false), weaknessOf(healed, isNew)]
     if (own.tolerance < without.tolerance) return 'tolerates fewer failures'
@@ -146,7 +165,8 @@ export function comparison(layout: Layout) {
     if (own.hosts > without.hosts) return 'has more single points of failure'
     const isWarned = notesIn(healed).some(({ text }) => /in the zone|has \d voters/.test(text))
     const isWhole =
-      healed.pool.every((host) => !votes(healed, host) || serves(host)) && healed.blocks.length === 0
+      healed.pool.every((host) => !votes(healed, host) || (serves(host) && hasMemberData(healed, host))) &&
+      healed.blocks.length === 0
     return own.zones > without.zones && isWhole && !isWarned
       ? 'depends on one zone without a warning'
       : undefined
@@ -196,7 +216,11 @@ export function comparison(layout: Layout) {
       settle(whyWeaker, (layout.hasPower ? 4.5 : 2) * layout.afterMs, 30 * minuteMs + 4 * layout.afterMs),
     settleRepaired: () =>
       settle(() => whyWeaker() ?? whyUnhealed(), minuteMs, 30 * minuteMs + 4 * layout.afterMs),
-    /** Once a reverted disk has cost plain etcd its own writes, nothing is left to compare with. */
-    broken: (): string[] => (plain.harm.size > 0 ? [] : [...healed.harm]),
+    /** Once a voter's reverted disk has cost either cluster its writes, nothing is left to compare. */
+    broken: (): string[] =>
+      plain.harm.size > 0 ||
+      (pastOf(healed).hasRevertedVoter && healed.harm.has('loses an acknowledged write'))
+        ? []
+        : [...healed.harm],
   }
 }

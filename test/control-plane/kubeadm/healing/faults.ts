@@ -119,6 +119,8 @@ const failures: Record<string, Change> = {
   'is-snapshotted': (_, host) => Object.assign(host, { snapshot: host.work ? undefined : diskOf(host) }),
   'is-reverted'(world, host) {
     if (!host.snapshot || host.work || host.isDead) return
+    if (votes(world, host) && host.snapshot.data?.id === memberOn(world, host).id)
+      pastOf(world).hasRevertedVoter = true
     Object.assign(host, host.snapshot, { snapshot: undefined })
     boot(world, host)
   },

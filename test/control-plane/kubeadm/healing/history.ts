@@ -103,7 +103,8 @@ export function randomFaults(
       .replace('MANNER', () =>
         [pick(['', 'bumped']), pick(['', 'in-a-pod']), pick(['', 'for-all', 'with-the-same-id'])].join(' '),
       )
-    atMs += 1000 * pick([0, 10, 40, 70, 80, 90, 150, 300])
+    // Swaps begin after a minute, and restarts after almost four.
+    atMs += 1000 * pick([0, 10, 40, 70, 80, 90, 150, 240, 300])
     // Healing waits an hour for an administrator.
     const seconds = pick([
       20,

@@ -207,7 +207,7 @@ export const mutants: Record<string, Mutant> = {
     agent('power-undo'),
     '!mayBeOff(entries[name])',
     'true',
-    'dies is-cut-off freezes',
+    'dies is-cut-off',
     /,c workers.*power/,
   ),
 }

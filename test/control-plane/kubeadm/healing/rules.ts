@@ -29,6 +29,8 @@ interface Past {
   waiting?: { leader: Host; learner: Host; sinceMs: number }
   /** Healing has tried to remove a member, or a recovery has left places empty. */
   hasVacated: boolean
+  /** A voter has forgotten writes that it had acknowledged. */
+  hasRevertedVoter?: boolean
 }
 
 const pasts = new WeakMap<World, Past>()

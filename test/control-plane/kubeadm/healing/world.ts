@@ -165,6 +165,8 @@ export function newWorld(layout: Layout): World {
   } as World
   const empty = { keys: new Map(), revision: 1 }
   useCluster(world, found(world, hosts.slice(0, masters.length), empty, 'holdfast'))
+  // It has run for a day.
+  world.acknowledged.index = 100_000
   return world
 }
 
