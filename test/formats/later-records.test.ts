@@ -77,7 +77,7 @@ test.each([
   ['power', 'powerRecordFormat'],
 ])('%s of hosts that test their spares keeps every field', async (name, formatName) => {
   const format = await exportedAs(formatName)
-  const text = readFileSync(join(import.meta.dirname, `../fixtures/0409d229/${name}.json`), 'utf8')
+  const text = readFileSync(join(import.meta.dirname, `../fixtures/74a15d5d/${name}.json`), 'utf8')
 
   expect(JSON.parse(format.write(format.parse(text, name)))).toEqual(JSON.parse(text))
 })
