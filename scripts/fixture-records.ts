@@ -1,6 +1,7 @@
 /** Records that only fleets, existing hosts or interrupted commands leave behind. The release's own code writes them. */
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { exportOf, type OldCommit } from './old-release.ts'
 
 const door = {
   frontPort: 18080,
@@ -9,22 +10,29 @@ const door = {
 }
 const file = { path: '/etc/motd', content: 'hello\n', mode: 0o644 }
 
-/** By the name of the fixture: the module in 8892570d, the format that it exports, and a record with every field. */
-export const sampleRecords: Record<string, [module: string, format: string, record: object]> = {
-  undo: [
-    'store/marks',
-    'undoFormat',
-    { backup: 'main-1', before: 'main-2', generations: { main: 2, events: 2 } },
-  ],
-  rebuilt: ['store/marks', 'rebuiltFormat', { isCurrent: true, sizeBytes: 4096, generations: { main: 2 } }],
+const host = {
+  node: 'host-a',
+  address: '192.0.2.1',
+  role: 'master',
+  declaration: 'kind: Cluster\n',
+  agentSha256: 'a'.repeat(64),
+  hasAddons: true,
+  backupKeys: ['age1example'],
+  destination: '{}',
+}
+
+/** By the name of the fixture: the name of its format, and a record with every field. */
+type Samples = Record<string, [format: string, record: object]>
+
+const of8892570d: Samples = {
+  undo: ['undoFormat', { backup: 'main-1', before: 'main-2', generations: { main: 2, events: 2 } }],
+  rebuilt: ['rebuiltFormat', { isCurrent: true, sizeBytes: 4096, generations: { main: 2 } }],
   drill: [
-    'store/marks',
     'drillFormat',
     { drill: 'partition', namespace: 'holdfast-drill-1', machines: ['a'], isStopped: true },
   ],
-  'master-images': ['store/master-images', 'masterImagesFormat', { archives: ['engine.tar'] }],
+  'master-images': ['masterImagesFormat', { archives: ['engine.tar'] }],
   destination: [
-    'backups/destination',
     'destinationFormat',
     {
       url: 's3://backups/holdfast',
@@ -33,45 +41,21 @@ export const sampleRecords: Record<string, [module: string, format: string, reco
       accessKey: { accessKeyId: 'id', secretAccessKey: 'secret' },
     },
   ],
-  host: [
-    'clouds/hosts/settings',
-    'settingsFormat',
-    {
-      node: 'host-a',
-      address: '192.0.2.1',
-      role: 'master',
-      declaration: 'kind: Cluster\n',
-      agentSha256: 'a'.repeat(64),
-      hasAddons: true,
-      backupKeys: ['age1example'],
-      destination: '{}',
-    },
-  ],
+  host: ['settingsFormat', host],
   'settings-applied': [
-    'clouds/hosts/agent/settings-draft',
     'appliedFormat',
     { files: { plain: [file], runtime: [], boot: [] }, sysctls: { 'vm.swappiness': '1' }, texts: { a: 'b' } },
   ],
-  'settings-fingerprint': [
-    'clouds/hosts/applied-settings',
-    'fingerprintFormat',
-    { fingerprint: { files: 'ab' } },
-  ],
+  'settings-fingerprint': ['fingerprintFormat', { fingerprint: { files: 'ab' } }],
   'recorded-settings': [
-    'clouds/hosts/look/recorded-settings',
     'recordedFormat',
     {
       controlPlane: { digest: 'ab', edits: {} },
       kubeProxy: { digest: 'cd', fields: { mode: 'nftables' }, former: { mode: '' }, proven: { mode: '' } },
     },
   ],
-  edits: [
-    'clouds/hosts/manifests/edit-manifest',
-    'editsFormat',
-    { files: [file.path], manifests: { etcd: { before: 'a', after: 'b' } } },
-  ],
+  edits: ['editsFormat', { files: [file.path], manifests: { etcd: { before: 'a', after: 'b' } } }],
   'master-files': [
-    'clouds/hosts/manifests/master-files',
     'masterFilesFormat',
     {
       name: 'host-a',
@@ -83,7 +67,6 @@ export const sampleRecords: Record<string, [module: string, format: string, reco
     },
   ],
   conversion: [
-    'clouds/hosts/steps/undo',
     'conversionFormat',
     {
       masters: ['host-a'],
@@ -101,6 +84,75 @@ export const sampleRecords: Record<string, [module: string, format: string, reco
   ],
 }
 
+const phases = ['stopping', 'starting', 'started', 'off', 'recovered']
+const stageFiles = { 'pki/ca.crt': 'made-up' }
+
+const of64de1afc: Samples = {
+  ...of8892570d,
+  'host-that-heals': ['settingsFormat', { ...host, pool: [{ name: 'host-a', address: '192.0.2.1' }] }],
+  'conversion-with-spares': [
+    'conversionFormat',
+    { masters: ['host-a'], spares: ['host-d'], isFinished: true },
+  ],
+  report: [
+    'hostReportFormat',
+    {
+      isStandingBy: true,
+      unfit: 'no room',
+      lostData: 'no log',
+      fingerprint: 'b'.repeat(64),
+      kubernetesVersion: '1.37.3',
+      reaches: ['host-a'],
+      pause: 'kubeadm is running',
+    },
+  ],
+  healing: [
+    'healingRecordFormat',
+    { generation: 2, attempts: 1, lastLearner: 'host-d', rejoining: 'host-b', removed: ['host-c'] },
+  ],
+  member: ['memberMemoryFormat', { generation: 2, mountPoint: '/var/lib/etcd' }],
+  'power-record': [
+    'powerRecordFormat',
+    {
+      writer: 'host-a',
+      hosts: Object.fromEntries(phases.map((phase, restarts) => [`host-${restarts}`, { phase, restarts }])),
+    },
+  ],
+  power: [
+    'controlsFormat',
+    { hosts: { 'host-a': { agent: 'fence_redfish', options: { ip: '192.0.2.9' }, password: 'made-up' } } },
+  ],
+  reboot: [
+    'rebootRecordFormat',
+    {
+      changedAt: '2030-01-01T00:00:00.000Z',
+      turns: {
+        'host-a': { stage: 'patching', kubelet: '1.37.3', held: ['kubelet'] },
+        'host-b': { stage: 'rebooting', boot: 'a 1' },
+        'host-c': { stage: 'finished' },
+      },
+    },
+  ],
+  'host-rotation': [
+    'hostRotationFormat',
+    { files: { trust: stageFiles, sign: stageFiles, retire: stageFiles }, finished: 'sign' },
+  ],
+  'key-history': [
+    'keyHistoryFormat',
+    {
+      uuid: '6f1c3f5e-8f4b-4a2b-9a51-0d7f6f2d1c00',
+      snapshotKeys: [{ name: 'first', secret: 'made-up' }],
+      crossSignedPem: 'made-up',
+      hasReplacedTokenKey: true,
+    },
+  ],
+}
+
+export const sampleRecords: Partial<Record<OldCommit, Samples>> = {
+  '8892570d': of8892570d,
+  '64de1afc': of64de1afc,
+}
+
 const application = `apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: { name: data, namespace: shop }
@@ -108,34 +160,40 @@ spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 1Gi } } 
 `
 
 /** Writes `records/` and `fleet-home/` into `target`. @param release the folder of an installed release */
-export async function writeRecords(release: string, target: string): Promise<void> {
-  const load = (path: string) => import(join(release, 'src', `${path}.ts`))
+export async function writeRecords(commit: OldCommit, release: string, target: string): Promise<void> {
+  const load = (name: string, module?: string) => exportOf(release, name, module)
   await mkdir(join(target, 'records'))
-  for (const [name, [module, format, record]] of Object.entries(sampleRecords))
-    await writeFile(join(target, 'records', `${name}.json`), (await load(module))[format].write(record))
+  for (const [name, [format, record]] of Object.entries(sampleRecords[commit] ?? {}))
+    await writeFile(join(target, 'records', `${name}.json`), (await load(format)).write(record))
 
   const home = { dir: join(target, 'fleet-home') }
-  const store = (await load('store/file')).openFileStore(join(home.dir, 'store'))
-  const { objects } = (await load('fleet/read-app')).readManifests([{ text: application, file: 'shop.yaml' }])
+  const store = (await load('openFileStore'))(join(home.dir, 'store'))
+  const { objects } = (await load('readManifests', 'read-app'))([{ text: application, file: 'shop.yaml' }])
   const exposed = [{ namespace: 'shop', service: 'web', port: door.port, frontPort: door.frontPort }]
-  await (await load('fleet/records')).writeFleet(store, {
+  const pins = commit !== '8892570d' && { allowsMoves: true, pinnedTo: ['east'] }
+  await (await load('writeFleet'))(store, {
     ...{ name: 'shop', hub: 'hub', members: ['east', 'west'], drained: ['west'], downAfterMs: 15_000 },
     kubeconfigs: [{ member: 'west', path: '/srv/west.yaml', context: 'west', server: 'https://192.0.2.20' }],
     address: '192.0.2.100',
     dns: { zone: 'example.com', owner: 'owner' },
-    apps: [{ name: 'web', clusters: 1, objects, exposed }],
+    apps: [{ name: 'web', clusters: 1, objects, exposed, ...pins }],
   })
-  await (await load('operations/fleet-upgrade/record')).writeTurn(store, 'shop', {
+  await (await load('writeTurn'))(store, 'shop', {
     cluster: 'west',
     isOwnDrain: true,
   })
-  await (await load('agent/repair/record')).writeRepairs(store, 'east', {
-    history: { machines: { 'nodes-a': 'restarted' }, groups: { nodes: { rounds: 1, before: ['nodes-b'] } } },
-    revision: undefined,
-  })
+  // Later releases do not export it.
+  if (commit === '8892570d')
+    await (await load('writeRepairs'))(store, 'east', {
+      history: {
+        machines: { 'nodes-a': 'restarted' },
+        groups: { nodes: { rounds: 1, before: ['nodes-b'] } },
+      },
+      revision: undefined,
+    })
   await rm(join(home.dir, 'store', '.holdfast', 'write.lock'))
   const peers = [{ member: 'east', address: '192.0.2.2', port: 443 }]
-  await (await load('clouds/local/records/fleets')).writeFleetNetwork(home, 'shop', {
+  await (await load('writeFleetNetwork'))(home, 'shop', {
     hub: 'hub',
     peers,
     doors: [door],

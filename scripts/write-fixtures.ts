@@ -9,8 +9,8 @@ import { basename, dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { execa } from 'execa'
 import { homeFolders } from '../src/base/system/home.ts'
-import { writeRecords } from './fixture-records.ts'
-import { installOldRelease, type OldCommit, type OldRelease, oldReleases } from './old-release.ts'
+import { sampleRecords, writeRecords } from './fixture-records.ts'
+import { exportOf, installOldRelease, type OldCommit, type OldRelease, oldReleases } from './old-release.ts'
 
 const base = '/tmp/holdfast-fixtures'
 const home = join(base, 'home')
@@ -53,7 +53,7 @@ async function writeCluster(commit: OldCommit, { folder }: OldRelease, target: s
     (await execa(join(folder, 'holdfast'), words, { env, stripFinalNewline: false })).stdout
   try {
     const shape = [cluster, '--masters', '1', '--workers', '1', '--zones', 'a', '--egress', 'none']
-    const hasSettings = commit === '8892570d'
+    const hasSettings = !['a016404', 'dd27bbd'].includes(commit)
     if (hasSettings) {
       const declaration = await holdfast('create', 'cluster', ...shape, '--dry-run', '--output', 'yaml')
       const file = join(base, 'cluster.yaml')
@@ -88,24 +88,21 @@ async function writeCluster(commit: OldCommit, { folder }: OldRelease, target: s
 }
 
 /** Records that need AWS or many minutes come from the release's own functions, for the same cluster. */
-async function writeOthers(commit: OldCommit, { folder }: OldRelease, target: string): Promise<void> {
-  const load = (path: string) => import(join(folder, 'src', `${path}.ts`))
-  const store = (await load('store/file')).openFileStore(join(target, 'home', 'store'))
-  const { readDeclared } = await load(
-    commit === 'dd27bbd' ? 'operations/declared' : 'operations/base/declared',
-  )
-  const { declaration } = await readDeclared(store, cluster)
+async function writeOthers({ folder }: OldRelease, target: string): Promise<void> {
+  const load = (name: string) => exportOf(folder, name)
+  const store = (await load('openFileStore'))(join(target, 'home', 'store'))
+  const { declaration } = await (await load('readDeclared'))(store, cluster)
   const master = declaration.groups.find(({ spec }: { spec: { role: string } }) => spec.role === 'master')
   const [agentSha256, nodeSha256] = ['a'.repeat(64), 'b'.repeat(64)]
-  const script = (await load('clouds/aws/user-data')).userDataScript({
-    userData: (await load('plan/machine-settings')).userDataFor(declaration, master, agentSha256),
+  const script = (await load('userDataScript'))({
+    userData: (await load('userDataFor'))(declaration, master, agentSha256),
     ...{ agentSha256, nodeSha256, region: 'us-east-1', bucket: 'state', prefix: 'clusters' },
     archive: 'machine.sha256',
     endpoint: { address: 'api.example.com', port: 443 },
   })
   await writeFile(join(target, 'aws-user-data.txt'), script)
-  const { ca, frontProxyCa, etcdCa } = await (await load('pki/cluster-pki')).ensureClusterPki(store, cluster)
-  const rotation = await (await load('pki/rotation')).newRotation({
+  const { ca, frontProxyCa, etcdCa } = await (await load('ensureClusterPki'))(store, cluster)
+  const rotation = await (await load('newRotation'))({
     ca,
     'front-proxy-ca': frontProxyCa,
     'etcd-ca': etcdCa,
@@ -125,8 +122,8 @@ for (const commit of known.filter((one) => named.length === 0 || named.includes(
   await symlink(release.cache, env.HOLDFAST_CACHE)
   await rm(target, { recursive: true, force: true })
   await writeCluster(commit, release, target)
-  if (commit !== 'a016404') await writeOthers(commit, release, target)
-  if (commit === '8892570d') await writeRecords(release.folder, target)
+  if (commit !== 'a016404') await writeOthers(release, target)
+  if (sampleRecords[commit]) await writeRecords(commit, release.folder, target)
   await rm(base, { recursive: true })
   console.log(`Wrote ${target}`)
 }

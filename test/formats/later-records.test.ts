@@ -1,7 +1,8 @@
-import { cpSync, globSync, readFileSync } from 'node:fs'
+import { cpSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { sampleRecords } from '../../scripts/fixture-records.ts'
+import { exportOf, type OldCommit } from '../../scripts/old-release.ts'
 import { readRepairs } from '../../src/agent/repair/repair.ts'
 import { readFleetNetwork } from '../../src/clouds/local/records/fleets.ts'
 import { readInstalled } from '../../src/control-plane/kubeadm/installed.ts'
@@ -11,38 +12,44 @@ import { openFileStore } from '../../src/state/store/file.ts'
 import { scratch } from '../assets/scratch.ts'
 import { fixtureJson, fixturePath, fixtureText, newerRecord, withoutVersion } from './fixtures.ts'
 
-const commit = '8892570d'
-const sources = globSync(join(import.meta.dirname, '../../src/**/*.ts'))
+const exportedAs = (name: string) => exportOf(join(import.meta.dirname, '../..'), name)
 
-/** Modules may have moved since that release. */
-async function exportedAs(name: string) {
-  const declaration = new RegExp(`^export const ${name}\\b`, 'm')
-  const modules = sources.filter((path) => declaration.test(readFileSync(path, 'utf8')))
-  expect(modules).toHaveLength(1)
-  return (await import(modules[0]))[name]
-}
-
-test.each(Object.entries(sampleRecords))('%s keeps every field', async (name, [, formatName]) => {
-  const format = await exportedAs(formatName)
-  const text = fixtureText(commit, `records/${name}.json`)
-
-  expect(JSON.parse(format.write(format.parse(text, name)))).toEqual(JSON.parse(text))
-})
-
-test('a fleet, its upgrade, its addresses and a cluster’s repairs keep every field', async () => {
+async function copyOfFleet(commit: OldCommit) {
   const home = { dir: await scratch() }
   cpSync(fixturePath(commit, 'fleet-home'), home.dir, { recursive: true })
   const store = openFileStore(join(home.dir, 'store'))
-  const stored = async (key: string) => withoutVersion(JSON.parse((await store.get(key)).value))
-  const [network] = fixtureJson(commit, 'fleet-home/local/fleets/shop/network.json')
+  return {
+    home,
+    store,
+    stored: async (key: string) => withoutVersion(JSON.parse((await store.get(key)).value)),
+  }
+}
 
-  expect(await readFleet(store, 'shop')).toMatchObject({
-    ...(await stored('fleet_shop/fleet.json')),
-    apps: [await stored('fleet_shop/apps/web.json')],
+describe.each(Object.keys(sampleRecords) as OldCommit[])('what %s wrote', (commit) => {
+  test.each(Object.entries(sampleRecords[commit]))('%s keeps every field', async (name, [formatName]) => {
+    const format = await exportedAs(formatName)
+    const text = fixtureText(commit, `records/${name}.json`)
+
+    expect(JSON.parse(format.write(format.parse(text, name)))).toEqual(JSON.parse(text))
   })
-  expect(await readTurn(store, 'shop')).toMatchObject(await stored('fleet_shop/upgrade/turn.json'))
+
+  test('a fleet, its upgrade and its addresses keep every field', async () => {
+    const { home, store, stored } = await copyOfFleet(commit)
+    const [network] = fixtureJson(commit, 'fleet-home/local/fleets/shop/network.json')
+
+    expect(await readFleet(store, 'shop')).toMatchObject({
+      ...(await stored('fleet_shop/fleet.json')),
+      apps: [await stored('fleet_shop/apps/web.json')],
+    })
+    expect(await readTurn(store, 'shop')).toMatchObject(await stored('fleet_shop/upgrade/turn.json'))
+    expect(await readFleetNetwork(home, 'shop')).toMatchObject(network)
+  })
+})
+
+test('a cluster’s repairs keep every field', async () => {
+  const { store, stored } = await copyOfFleet('8892570d')
+
   expect((await readRepairs(store, 'east')).history).toMatchObject(await stored('east/repairs.json'))
-  expect(await readFleetNetwork(home, 'shop')).toMatchObject(network)
 })
 
 test('the manifests that a created cluster keeps are read whole, and newer ones are refused', async () => {

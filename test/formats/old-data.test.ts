@@ -158,55 +158,61 @@ describe.each(commits)('what %s stored', (commit) => {
   })
 })
 
-describe.each(['dd27bbd', '8892570d'] as const)('what a016404 lacked, and %s stored', (commit) => {
+describe.each(['dd27bbd', '8892570d', '64de1afc'] as const)(
+  'what a016404 lacked, and %s stored',
+  (commit) => {
+    beforeEach(openCopy(commit))
+
+    test('backups are listed, and their copies of the state store open', async () => {
+      const backups = await backupFolder(home).list(cluster)
+      const lasting = (await store.entries(keys.cluster(cluster))).flatMap(({ key, value }) =>
+        /^fixture\/(cluster\.yaml|groups|pki|etcd|seats|settings)/.test(key)
+          ? [[key.slice(cluster.length + 1), value]]
+          : [],
+      )
+
+      const records = fixtureJson(commit, 'home/backups/*/*/*.json')
+      expect(backups).toHaveLength(records.length)
+      expect(backups).toEqual(expect.arrayContaining(records))
+      for (const backup of backups) {
+        const sealed = defined(await backupFolder(home).state(backup), 'state')
+        expect(await unsealState(sealed, backup, await backupPrivateKey(home))).toEqual(
+          Object.fromEntries(lasting),
+        )
+      }
+    })
+
+    test('the keys for Secrets and a rotation of the CAs keep every field', async () => {
+      const rotation = fixtureText(commit, 'rotation.json')
+      await store.put(keys.rotation(cluster), rotation)
+
+      expectWhole(secretsKeysFormat, defined(await store.get(keys.secretsKeys(cluster)), 'keys').value)
+      expectWhole(rotationFormat, rotation)
+      expect((await ensureClusterPki(store, cluster)).ca.trustedPem.match(/BEGIN/g)).toHaveLength(2)
+    })
+
+    test('the user data of AWS equals today’s', async () => {
+      const { declaration } = await readDeclared(store, cluster)
+      const told = defined(readUserData(fixtureText(commit, 'aws-user-data.txt')), 'user data')
+      const wanted = userDataFor(declaration, defined(declaration.groups[0], 'master'), told.agentSha256)
+
+      expect(told).toMatchObject({ cluster, role: 'master', seat: 'a' })
+      expect(differences(told, wanted)).toEqual([])
+    })
+  },
+)
+
+describe.each(['8892570d', '64de1afc'] as const)('what dd27bbd lacked, and %s stored', (commit) => {
   beforeEach(openCopy(commit))
 
-  test('backups are listed, and their copies of the state store open', async () => {
-    const backups = await backupFolder(home).list(cluster)
-    const lasting = (await store.entries(keys.cluster(cluster))).flatMap(({ key, value }) =>
-      /^fixture\/(cluster\.yaml|groups|pki|etcd|seats|settings)/.test(key)
-        ? [[key.slice(cluster.length + 1), value]]
-        : [],
-    )
+  test.each<[string, Format<object>]>([
+    ['events/', eventsFormat],
+    ['settings/groups/', settingsRecordFormat],
+    ['settings/kube-proxy.json', kubeProxyFormat],
+  ])('%s keeps every field', async (prefix, format) => {
+    const records = await store.entries(keys.cluster(cluster) + prefix)
 
-    const records = fixtureJson(commit, 'home/backups/*/*/*.json')
-    expect(backups).toHaveLength(records.length)
-    expect(backups).toEqual(expect.arrayContaining(records))
-    for (const backup of backups) {
-      const sealed = defined(await backupFolder(home).state(backup), 'state')
-      expect(await unsealState(sealed, backup, await backupPrivateKey(home))).toEqual(
-        Object.fromEntries(lasting),
-      )
-    }
+    expect(records).not.toEqual([])
+    for (const { value } of records) expectWhole(format, value)
   })
-
-  test('the keys for Secrets and a rotation of the CAs keep every field', async () => {
-    const rotation = fixtureText(commit, 'rotation.json')
-    await store.put(keys.rotation(cluster), rotation)
-
-    expectWhole(secretsKeysFormat, defined(await store.get(keys.secretsKeys(cluster)), 'keys').value)
-    expectWhole(rotationFormat, rotation)
-    expect((await ensureClusterPki(store, cluster)).ca.trustedPem.match(/BEGIN/g)).toHaveLength(2)
-  })
-
-  test('the user data of AWS equals today’s', async () => {
-    const { declaration } = await readDeclared(store, cluster)
-    const told = defined(readUserData(fixtureText(commit, 'aws-user-data.txt')), 'user data')
-    const wanted = userDataFor(declaration, defined(declaration.groups[0], 'master'), told.agentSha256)
-
-    expect(told).toMatchObject({ cluster, role: 'master', seat: 'a' })
-    expect(differences(told, wanted)).toEqual([])
-  })
-})
-
-test.each<[string, Format<object>]>([
-  ['events/', eventsFormat],
-  ['settings/groups/', settingsRecordFormat],
-  ['settings/kube-proxy.json', kubeProxyFormat],
-])('%s of 8892570d keeps every field', async (prefix, format) => {
-  await openCopy('8892570d')()
-  const records = await store.entries(keys.cluster(cluster) + prefix)
-
-  expect(records).not.toEqual([])
-  for (const { value } of records) expectWhole(format, value)
 })
