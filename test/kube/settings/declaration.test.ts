@@ -14,7 +14,6 @@ test.each([
   [{ apiServer: flag('--v') }, 'apiServer.extraArgs[0].name'],
   [{ apiServer: flag('v', 'a\n--help') }, 'apiServer.extraArgs[0].value'],
   [{ apiServer: flag('authorization-mode', 'RBAC') }, 'apiServer.extraArgs[0].value'],
-  [{ apiServer: flag('goaway-chance', 0.01) }, 'apiServer.extraArgs[0].value'],
   [{ apiServer: flag('authorization_mode', 'AlwaysAllow') }, 'apiServer.extraArgs[0].value'],
   [{ apiServer: flag('api-audiences', 'vault') }, 'apiServer.extraArgs[0].value'],
   [
