@@ -8,7 +8,13 @@ import { callersHome } from '../src/cli/io.ts'
 import { handOverCache } from '../src/cli/owned-home.ts'
 
 /** What tests write in the clone. Root's files there would keep its owner from running npm. */
-const written = ['lib', 'node_modules/.cache', 'node_modules/.vite', 'node_modules/.vite-temp']
+const written = [
+  'lib',
+  'node_modules/.cache',
+  'node_modules/.vite',
+  'node_modules/.vite-temp',
+  'test/aws-emulator/__pycache__',
+]
 
 /** Makes this process and its children behave the same for root and under sudo. Every way to run tests calls it first. */
 export function useTestEnvironment(): void {
