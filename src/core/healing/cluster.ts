@@ -78,6 +78,20 @@ export function formerIdOf(
 }
 
 /**
+ * Judges the data of a silent etcd. It is `outdated` if a former member wrote it, as on a disk that was reverted, and
+ * `foreign` if it belongs to a cluster that this host has never followed.
+ * @param own the cluster that this host follows, the one that it has left, and its member
+ */
+export function judgeData(
+  owner: Pick<RunningEtcd, 'clusterId' | 'memberId'> | undefined,
+  own: { clusterId: string; formerId: string | undefined; memberId: string | undefined },
+): 'outdated' | 'foreign' | undefined {
+  if (!owner) return undefined
+  if (owner.clusterId !== own.clusterId) return owner.clusterId === own.formerId ? 'outdated' : 'foreign'
+  return own.memberId !== undefined && owner.memberId !== own.memberId ? 'outdated' : undefined
+}
+
+/**
  * Chooses the cluster whose member list this host follows.
  *
  * A list that omits a master makes it stop its control plane, and anyone with a snapshot can produce such a list. So a

@@ -53,6 +53,8 @@ export interface Healing {
 
 /** An administrator has this long between two steps of a change, such as `member remove` and `member add`. */
 const foreignChangeMs = 60 * 60_000
+/** Once a voter is down, all hosts have tested their links again within this time. */
+const linksTestedMs = 10_000
 /** The database may be large. */
 const learnsWithinMs = 10 * 60_000
 /** kubelet starts a learner in this time. */
@@ -201,9 +203,9 @@ function verdictOn(situation: PoolSituation, host: PoolHost): Verdict {
   // A leader has a quorum, so its agent is wrong about some of the others.
   if (serving.length < majority(votersIn(situation).length))
     return { leave: `the agent of ${self} reaches too few members` }
-  const wait = countedMs < afterMs ? { inMs: afterMs - countedMs } : {}
   // An administrator who has just added a member empties its folder before starting it.
-  if (hasLostData(host) && host.member?.isAwaited) return wait
+  if (hasLostData(host) && host.member?.isAwaited)
+    return countedMs < afterMs ? { inMs: afterMs - countedMs } : {}
   if (hasLostData(host)) return brokenMs < noticeMs ? { inMs: noticeMs - brokenMs } : {}
   // Only the leader's own connection may be broken.
   if (currentReport(host)?.reaches.includes(host.name)) return { leave: 'its own agent says that it serves' }
@@ -215,7 +217,10 @@ function verdictOn(situation: PoolSituation, host: PoolHost): Verdict {
   const leave = whyNoSuccessor(situation)
   if (leave) return { leave }
   if (isBooting) return { leave: `${self} has just started, so other hosts may still be starting` }
-  return wait
+  const better = betterLeaderIn(situation, self)
+  if (better) return { leave: `${better.name} reaches more hosts than ${self}, and is about to lead` }
+  const inMs = Math.max(afterMs - countedMs, linksTestedMs - (situation.outagesMs.get(host.name) ?? 0))
+  return inMs > 0 ? { inMs } : {}
 }
 
 /**

@@ -13,8 +13,8 @@ export interface OwnState {
   /** It stood by when it last followed the cluster, and has had no member since. */
   wasSpare: boolean
   /**
-   * Its own etcd. One that `serves` has a quorum in the cluster that this host follows. One that is `outdated` has data
-   * from before the recovery that founded that cluster. A `foreign` one is silent, and has another cluster's data.
+   * Its own etcd. One that `serves` has a quorum in the cluster that this host follows. One that is `outdated` has the
+   * data of a former member. A `foreign` one is silent, and has another cluster's data.
    */
   etcd: 'silent' | 'answers' | 'serves' | 'outdated' | 'foreign'
   /** Why it cannot take a new member. */

@@ -1,6 +1,7 @@
 import { advanceClock, type Clock, type Clocks, longestPauseMs } from '../repair/clocks.ts'
 import {
   currentReport,
+  downIn,
   foreignChangeIn,
   isVoter,
   linkBetween,
@@ -17,6 +18,8 @@ import { whyUnready } from './successor.ts'
 export interface PoolWatch {
   /** For each host: how long a voter has not served, a learner has not voted, or a spare has not been ready. */
   clocks: Clocks
+  /** For each voter that is down: how long since it last served. Its clock also counts earlier outages. */
+  outagesMs: ReadonlyMap<string, number>
   /** How long the member list has stayed as someone else left it. */
   foreignChange: Clock
   /** How long another voter has had better links than the leader. */
@@ -79,6 +82,9 @@ export function advancePool(
   const better = betterLeaderIn(pool, self)?.name ?? ''
   return {
     clocks: new Map(pool.hosts.map((host) => [host.name, advance(host)])),
+    outagesMs: new Map(
+      downIn(pool).map(({ name }) => [name, (known?.outagesMs.get(name) ?? -elapsedMs) + elapsedMs]),
+    ),
     foreignChange: advanceClock(known?.foreignChange, isChanged, members, elapsedMs),
     betterLeader: advanceClock(known?.betterLeader, better !== '', better, elapsedMs),
   }

@@ -12,6 +12,9 @@ export interface LogEnd {
   index: number
 }
 
+/** The member that wrote a log. */
+export type LogOwner = Record<'clusterId' | 'memberId', EtcdId>
+
 /** Raft's state on the disk. `vote` is an ID, which does not fit in a number. */
 interface HardState {
   term: bigint
@@ -21,7 +24,7 @@ interface HardState {
 
 interface LogFile {
   path: string
-  clusterId?: EtcdId
+  owner?: LogOwner
   last?: LogEnd
   state?: HardState
   /** Position after the last complete record. */
@@ -56,15 +59,15 @@ export async function readLogEnd(dataDir: string): Promise<LogEnd | undefined> {
   return log?.last
 }
 
-/** The cluster that wrote this data folder, from the start of its log. Undefined if that cannot be read. */
-export async function readClusterId(dataDir: string): Promise<EtcdId | undefined> {
+/** Whose data folder this is, from the start of its log. Undefined if that cannot be read. */
+export async function readLogOwner(dataDir: string): Promise<LogOwner | undefined> {
   const folder = join(dataDir, 'member', 'wal')
   try {
     const name = (await readdir(folder)).find((one) => one.endsWith('.wal'))
     if (!name) return undefined
     const file = await open(join(folder, name))
     const { buffer } = await file.read(Buffer.alloc(sectorBytes)).finally(() => file.close())
-    return parseLog(name, buffer).clusterId
+    return parseLog(name, buffer).owner
   } catch {
     return undefined
   }
@@ -150,7 +153,8 @@ function parseLog(path: string, bytes: Buffer): LogFile {
       const [term = 0n, vote = 0n, commit = 0n] = [1, 2, 3].map((field) => numbers.get(field))
       log.state = { term, vote, commit }
     } else if (type === recordTypes.metadata) {
-      log.clusterId = idFromWire(numbers.get(2)?.toString())
+      const idIn = (field: number): EtcdId => idFromWire(numbers.get(field)?.toString())
+      log.owner = { memberId: idIn(1), clusterId: idIn(2) }
     }
     log.checksum = checksum
     log.end = start + length + padding

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import { commitWholeLog, readClusterId, readLogEnd } from '../../../src/kube/etcd/wal.ts'
+import { commitWholeLog, readLogEnd, readLogOwner } from '../../../src/kube/etcd/wal.ts'
 import { mutationsOf, resultOf } from '../../mutations.ts'
 
 /** What etcd 3.7 wrote for its start and three writes, without the zeros that follow. */
@@ -16,11 +16,11 @@ afterAll(() => rmSync(dataDir, { recursive: true }))
 
 const store = (bytes: Buffer): void => writeFileSync(file, Buffer.concat([bytes, Buffer.alloc(2048)]))
 
-test('the log names its cluster', async () => {
+test('the log names its cluster and its member', async () => {
   store(log)
 
-  expect(await readClusterId(dataDir)).toBe('5be133fe157df272')
-  expect(await readClusterId(join(dataDir, 'missing'))).toBeUndefined()
+  expect(await readLogOwner(dataDir)).toEqual({ clusterId: '5be133fe157df272', memberId: 'd806010907667a79' })
+  expect(await readLogOwner(join(dataDir, 'missing'))).toBeUndefined()
 })
 
 test('a damaged log never ends later, and committing it keeps its end or is refused', async () => {

@@ -3,6 +3,7 @@ import type { ClusterMemory } from '../../../core/healing/cluster.ts'
 import type { OwnState, OwnStep } from '../../../core/healing/own.ts'
 import type { HostReport, Link } from '../../../core/healing/pool.ts'
 import type { EtcdMember } from '../../../kube/etcd/client.ts'
+import type { LogOwner } from '../../../kube/etcd/wal.ts'
 import type { Probe } from './pool.ts'
 
 /** What a host finds out about itself, without asking etcd. */
@@ -29,8 +30,8 @@ export interface HealingHost {
   /** Opens or closes etcd's ports, so that the others can test their links to a spare. @throws Error if one is taken */
   listen(isOn: boolean): Promise<void>
   describe(etcd: { state: OwnState['etcd']; sizeBytes: number }): Promise<OwnFacts>
-  /** The cluster whose data is in etcd's folder. etcd cannot tell, because it answers nothing until it has had a quorum. */
-  readClusterId(): Promise<string | undefined>
+  /** Whose data is in etcd's folder. etcd cannot tell, because it answers nothing until it has had a quorum. */
+  readLogOwner(): Promise<LogOwner | undefined>
   readMemory(): Promise<ClusterMemory | undefined>
   /** @param knowsDisk etcd's folder is on the right disk now, so that is remembered too */
   remember(memory: ClusterMemory, knowsDisk: boolean): Promise<void>

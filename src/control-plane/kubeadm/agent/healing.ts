@@ -1,5 +1,5 @@
 import { messageOf } from '../../../base/errors.ts'
-import { type ClusterMemory, formerIdOf } from '../../../core/healing/cluster.ts'
+import { type ClusterMemory, formerIdOf, judgeData } from '../../../core/healing/cluster.ts'
 import type { HealingNote, Leadership } from '../../../core/healing/leadership.ts'
 import { decideOwn, type OwnState } from '../../../core/healing/own.ts'
 import { type HostReport, learnerIn, needsSuccessor } from '../../../core/healing/pool.ts'
@@ -55,19 +55,20 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     wasBusy: boolean,
   ): Promise<HostReport> {
     const { clusterId, generation } = pool
-    const dataId = probes.find(({ name }) => name === self)?.status?.clusterId ?? (await host.readClusterId())
-    const formerId = formerIdOf(memory, pool, dataId)
-    const hasOtherData = pool.ownEtcd === 'silent' && dataId !== undefined && dataId !== clusterId
-    const etcd = hasOtherData ? (dataId === formerId ? 'outdated' : 'foreign') : pool.ownEtcd
+    const owner = probes.find(({ name }) => name === self)?.status ?? (await host.readLogOwner())
+    const formerId = formerIdOf(memory, pool, owner?.clusterId)
+    const member = pool.hosts.find(({ name }) => name === self)?.member
+    const otherData =
+      pool.ownEtcd === 'silent' ? judgeData(owner, { clusterId, formerId, memberId: member?.id }) : undefined
+    const etcd = otherData ?? pool.ownEtcd
     const sizeBytes = Math.max(...probes.map(({ status }) => status?.dbSizeBytes ?? 0))
     const { hasManifests, hasSpareManifests, hasEveryManifest, isMounted, ...facts } = await host.describe({
       state: etcd,
       sizeBytes,
     })
     const { isStandingBy, pause } = facts
-    const hasMember = pool.hosts.some(({ name, member }) => name === self && member)
-    const isIdle = isStandingBy && !hasMember && !wasBusy
-    const isSpare = !hasMember && (isIdle || !!memory?.isSpare)
+    const isIdle = isStandingBy && !member && !wasBusy
+    const isSpare = !member && (isIdle || !!memory?.isSpare)
     await host.remember(
       { clusterId, formerId, generation, isSpare },
       etcd === 'serves' || (isStandingBy && isMounted),
@@ -80,7 +81,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     const foreign = isStandingBy && pool.ownEtcd !== 'silent' ? 'someone else runs etcd there' : undefined
     const reaches = probes.flatMap(({ name, members }) => (members ? name : []))
     const report = { ...facts, unfit: facts.unfit ?? foreign ?? unfit, reaches, ...tested }
-    if (hasMember && hasOtherData && !isStandingBy) Object.assign(report, aboutOtherData(self, etcd))
+    if (member && otherData && !isStandingBy) Object.assign(report, aboutOtherData(self, otherData))
     const own: OwnState = {
       name: self,
       hasManifests,
@@ -148,10 +149,10 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
   }
 }
 
-/** What a member reports whose folder has another cluster's data. An administrator may be restoring one master after the other. */
+/** What a member reports whose folder has other data than its own. An administrator may be restoring one master after the other. */
 const aboutOtherData = (self: string, etcd: OwnState['etcd']): Partial<HostReport> =>
   etcd === 'outdated'
-    ? { lostData: 'it has data from before a recovery' }
+    ? { lostData: 'its folder has the data of a former member' }
     : { doubt: `${self} has the data of another etcd cluster. Finish your restore, or move that data away` }
 
 /** Runs a host's own steps between ticks, and waits a moment after one that failed. */

@@ -10,7 +10,7 @@ import { timeLimitMs } from '../../../base/time-limit.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { generationOf } from '../../../core/quorum/records.ts'
 import type { Copy } from '../../../core/quorum/recovery.ts'
-import { readClusterId, readLogEnd } from '../../../kube/etcd/wal.ts'
+import { readLogEnd, readLogOwner } from '../../../kube/etcd/wal.ts'
 import { withoutFounding } from '../manifests/etcd-guard.ts'
 import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../manifests/static-pod.ts'
 import * as paths from '../paths.ts'
@@ -60,7 +60,8 @@ export async function findCopies(): Promise<MemberFiles | null> {
     if (!log) continue
     const isOwn = folder === dataFolder
     const generation = generationOf(await revisionIn(folder, isOwn && processOf('etcd') !== undefined))
-    const isForeign = memory?.clusterId !== undefined && memory.clusterId !== (await readClusterId(folder))
+    const isForeign =
+      memory?.clusterId !== undefined && memory.clusterId !== (await readLogOwner(folder))?.clusterId
     copies.push({ kind: isOwn ? 'member' : 'set-aside', folder, generation, attempt: 1, isForeign, ...log })
   }
   return {

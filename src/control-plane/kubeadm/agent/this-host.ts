@@ -9,7 +9,7 @@ import { localHost } from '../../../base/exec/local.ts'
 import type { OwnStep } from '../../../core/healing/own.ts'
 import type { EtcdMember } from '../../../kube/etcd/client.ts'
 import { endConnections } from '../../../kube/etcd/members.ts'
-import { readClusterId } from '../../../kube/etcd/wal.ts'
+import { readLogOwner } from '../../../kube/etcd/wal.ts'
 import { dataFolderIn, flagIn } from '../manifests/static-pod.ts'
 import { demoteNode } from '../observe/nodes.ts'
 import { inKubernetes } from '../paths.ts'
@@ -45,7 +45,7 @@ export function thisHost(self: string, pool: readonly PoolAddress[], zone: strin
       { host: '127.0.0.1', port: ports.etcd.main.client },
     ]),
     describe: ownReporter(self, zone),
-    readClusterId: () => readClusterId(dataFolderIn(keptManifests())),
+    readLogOwner: () => readLogOwner(dataFolderIn(keptManifests())),
     readMemory,
     remember: (memory, knowsDisk) => remember(memory, knowsDisk ? keptManifests() : undefined),
     takeStep: (step, members) => takeStep(self, step, members),

@@ -13,7 +13,7 @@ import {
   runRaft,
   serves,
 } from './raft.ts'
-import { checkAddition, checkOwnStep, checkPromotion, checkRemoval } from './rules.ts'
+import { checkAddition, checkOwnStep, checkPromotion, checkRemoval, checkReport } from './rules.ts'
 import { dials, type Entry, type Host, hostNamed, runs, type World } from './world.ts'
 
 /* Runs the agent's own loop on a simulated host. Nothing here decides anything. */
@@ -117,7 +117,11 @@ function clientOf(world: World, self: Host, via: Host): PoolEtcd {
   const hostOf = (id: string) => () => via.data?.entry?.members.find((one) => one.id === id)?.host
   return {
     range: async () => ({ items: [...entry().keys.values()] }),
-    put: async (key, value) => entry() && put(world, via, key, value),
+    async put(key, value) {
+      entry()
+      checkReport(world, via)
+      put(world, via, key, value)
+    },
     async putIfRevision(key, value, modRevision) {
       await stall(world, self, false)
       if ((entry().keys.get(key)?.modRevision ?? 0) !== modRevision) return false
@@ -200,7 +204,8 @@ function simulatedHost(world: World, self: Host): HealingHost {
       self.isListening = isOn
     },
     describe: async ({ state }) => describe(self, state === 'silent'),
-    readClusterId: async () => (self.isMounted ? self.data?.cluster.id : undefined),
+    readLogOwner: async () =>
+      self.isMounted && self.data ? { clusterId: self.data.cluster.id, memberId: self.data.id } : undefined,
     readMemory: async () => self.memory,
     async remember(memory, knowsDisk) {
       const { clusterId, generation, isSpare } = self.memory ?? {}

@@ -210,7 +210,8 @@ const works: Record<string, { sees(world: World, host: Host): unknown; change: C
     change(world, host, words) {
       Object.assign(begin(world, host, 'restored'), { kept: diskOf(host), isHanging: false })
       if (words.includes('in-a-pod') && host.manifests === 'none') host.manifests = 'etcd'
-      const hasSameId = words.includes('with-the-same-id')
+      // A recovery founds its cluster with a random token.
+      const hasSameId = words.includes('with-the-same-id') && !world.acknowledged.keys.has(recoveryKey)
       const data = found(
         world,
         [host],

@@ -56,7 +56,7 @@ export const mutants: Record<string, Mutant> = {
   ),
   "a silent member with another cluster's data pauses healing": without(
     agent('healing'),
-    'hasMember && hasOtherData',
+    'member && otherData',
     'false',
     'restores',
     /spares.*for-all/,
@@ -67,6 +67,27 @@ export const mutants: Record<string, Mutant> = {
     'operatorsWorkIn(pool)',
     'dies restores forces-new-cluster',
     /spares/,
+  ),
+  "a former member's data is lost data": without(
+    core('cluster'),
+    'owner.memberId !== own.memberId',
+    'false',
+    'is-snapshotted loses-data',
+    /^masters a,b,c (?!spares)/,
+  ),
+  'a removal waits for a better leader': without(
+    core('decide'),
+    'if (better)',
+    'if (false)',
+    'etcd-hangs is-cut-from',
+    /spares.*a is-cut-from/,
+  ),
+  'a removal waits for the tests of links': without(
+    core('decide'),
+    'linksTestedMs = 10_000',
+    'linksTestedMs = 0',
+    'etcd-hangs is-cut-from',
+    /spares.*a is-cut-from/,
   ),
   'a rival holds healing': without(
     core('pool'),

@@ -65,7 +65,8 @@ export function watchHosts(world: World): void {
       voter.agent &&
       !voter.agent.isStalled &&
       world.pool.every((other) => isFullyLinked(world, voter, other))
-    if (!host.isUp || !serving.some(couldLead)) unusableMs.set(host, world.nowMs)
+    if (!host.isUp || host.data.cluster !== world.cluster || !serving.some(couldLead))
+      unusableMs.set(host, world.nowMs)
     const canTell =
       hasWorkingAgent(world, host) &&
       !host.isReadOnly &&
@@ -123,7 +124,8 @@ export function checkRemoval(world: World, via: Host, id: string, isLate: boolea
   const host = hostNamed(world, member.host)
   const isRecent = (atMs = Number.NEGATIVE_INFINITY): boolean => world.nowMs - atMs <= noticeMs
   breaks(world, "interferes with an administrator's work", !member.isStarted && isRecent(member.addedMs))
-  const isUseless = !host.data || host.panics || servingIn(world).length >= world.layout.masters.length
+  const isUseless =
+    host.data?.id !== id || host.panics || servingIn(world).length >= world.layout.masters.length
   const successors = world.pool.filter((one) => isRecent(soundMs.get(one))).length
   // A host that has lost its data is its own successor.
   const returning = world.pool.filter(
@@ -148,6 +150,7 @@ export function checkRemoval(world: World, via: Host, id: string, isLate: boolea
 const isOut = (world: World, { work, workSinceMs }: Host): boolean =>
   (work === 'removed' || work === 'reset') &&
   world.nowMs - workSinceMs < 50 * 60_000 &&
+  votersOf(world.acknowledged).length < world.layout.masters.length &&
   !pastOf(world).hasVacated
 
 export function checkAddition(world: World, via: Host): void {
@@ -162,6 +165,15 @@ export function checkAddition(world: World, via: Host): void {
     world,
     'fills a place that an administrator has emptied',
     world.pool.some((host) => isOut(world, host)),
+  )
+}
+
+/** An agent reports only to the cluster that it follows. */
+export function checkReport(world: World, via: Host): void {
+  breaks(
+    world,
+    'follows a cluster that was restored on the side',
+    via.work === 'restored' && via.data.cluster !== world.cluster,
   )
 }
 
