@@ -80,14 +80,14 @@ export const mutants: Record<string, Mutant> = {
     'if (better)',
     'if (false)',
     'etcd-hangs is-cut-from',
-    /spares.*a is-cut-from/,
+    /^masters a,b,c spares.*([bc]) etcd-works.*a is-cut-from \1/,
   ),
   'a removal waits for the tests of links': without(
     core('decide'),
     'linksTestedMs = 10_000',
     'linksTestedMs = 0',
     'etcd-hangs is-cut-from',
-    /spares.*a is-cut-from/,
+    /^masters a,b,c spares.*([bc]) etcd-works.*a is-cut-from \1/,
   ),
   'a rival holds healing': without(
     core('pool'),
@@ -138,8 +138,8 @@ export const mutants: Record<string, Mutant> = {
     core('decide'),
     "(isStandingBy ? 'it stands by as a spare' : undefined)",
     'undefined',
-    'dies is-removed is-snapshotted',
-    /spares/,
+    'dies is-snapshotted',
+    /spares d .*d is-snapshotted.* dies.*d is-reverted/,
   ),
   "a successor's links are tested": without(
     core('decide'),
