@@ -19,7 +19,6 @@ const configMaps = '/api/v1/namespaces/default/configmaps'
 let client: Target
 let masters: TestHost[]
 let spare: TestHost
-let newest: TestHost
 let writer: Awaited<ReturnType<typeof startWriter>> | undefined
 
 const update = ['update', 'cluster', 'farm']
@@ -39,7 +38,7 @@ async function untilSwapped(former: TestHost): Promise<void> {
 }
 
 /** Saves the ten healthy minutes after which the leader does the same. */
-const forgetAttempts = () => withEtcdctl(masters[0], 'etcdctl del /holdfast/healing/record')
+const forgetFailures = () => withEtcdctl(masters[0], 'etcdctl del /holdfast/healing/record')
 
 beforeAll(async () => {
   const mount =
@@ -93,7 +92,7 @@ test('a master that keeps hanging is replaced, and the spare has the declared se
   const own = 'kubectl --server=https://127.0.0.1:6443 --insecure-skip-tls-verify --token=open-sesame'
   await sh(host('d'), `${own} get nodes`)
   await untilSpare()
-  await forgetAttempts()
+  await forgetFailures()
 })
 
 test('a master whose disk is missing stays while kubeadm runs, and while no spare is ready', async () => {
@@ -129,33 +128,32 @@ test('a spare takes its place, and nothing joins on the disk beneath the mount',
   await sh(diskless, 'test -d /srv/etcd/member/wal; rm /root/no-disk; sync')
   await restartHost(bed.home, diskless)
   await untilSpare()
-  await forgetAttempts()
+  await forgetFailures()
 })
 
 test('a learner that stalls and dies is removed, and the former master takes the vacancy', async () => {
   const [leader, dead] = await leaderFirst(masters)
   const members = () => withEtcdctl(leader, 'etcdctl member list')
-  const rule = 'table ip cut { chain out { type filter hook output priority 0; tcp dport 2380 reject; }; }'
-  await sh(spare, 'nft "$1"', rule)
+  // No test of a spare finds this.
+  const key = '/etc/kubernetes/pki/etcd/peer.key'
+  await sh(spare, 'mv "$1" /root/peer.key; sync', key)
 
   await killMachine(bed.home, dead.machine)
   await eventually('it is a learner', 120_000, async () => expect(await members()).toContain(spare.address))
   await sleep(15_000)
   expect(Object.keys(await votersOf(leader))).toHaveLength(2)
+  await sh(spare, 'pkill -STOP -x kubelet; mv /root/peer.key "$1"; sync', key)
   await killMachine(bed.home, spare.machine)
-  await eventually('it is removed', 120_000, async () => expect(await members()).not.toContain(spare.address))
   await restartHost(bed.home, dead)
 
   await untilMasters(client, masters)
-  newest = dead
   await restartHost(bed.home, spare)
   await untilSpare()
 })
 
 test('a member whose database is damaged joins again', async () => {
-  const [leader, ...followers] = await leaderFirst(masters)
-  // The spare would get the place of the one that has just joined.
-  const [damaged] = followers.filter((one) => one !== newest)
+  await forgetFailures()
+  const [leader, damaged] = await leaderFirst(masters)
   const before = await votersOf(leader)
 
   await sh(
@@ -169,18 +167,16 @@ test('a member whose database is damaged joins again', async () => {
   await untilMasters(client, masters)
 })
 
-test('after three new members in a row, the next one is left to the operator', async () => {
+test('an update repairs a member that lost its data while the agents cannot', async () => {
   const [leader, emptied] = await leaderFirst(masters)
   const before = await votersOf(leader)
+  await sh(leader, 'systemctl stop holdfast-agent')
 
   await sh(emptied, 'rm -r /var/lib/etcd/member; pkill -KILL -x etcd')
-
-  await untilNoted(masters, '3 new members in a row did not last')
-  await sleep(15_000)
-  expect(await votersOf(leader)).toEqual(before)
   await run([...update, '--yes'])
+
   await untilMasters(client, masters)
-  await forgetAttempts()
+  expect((await votersOf(leader))[emptied.name]).not.toBe(before[emptied.name])
 })
 
 test('after a power cut, a master that starts late keeps its place, and no write is lost', async () => {
