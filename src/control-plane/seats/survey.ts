@@ -7,7 +7,7 @@ import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { olderThan } from '../../core/plan/versions.ts'
 import type { Genesis } from '../../core/quorum/records.ts'
-import { decideRecovery, type Left, rankCopies } from '../../core/quorum/recovery.ts'
+import { decideRecovery, findCopy, type Left, rankCopies } from '../../core/quorum/recovery.ts'
 import { versionError } from '../../spec/kubernetes-version.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import type { Backup } from '../../state/backups/backup.ts'
@@ -116,7 +116,7 @@ async function observeSeats(
       quorum: statuses.some(({ serves }) => serves),
       copies,
     }
-    const wanted = copies.some(({ where }) => where === chosen) ? chosen : undefined
+    const wanted = findCopy(copies, chosen) ? chosen : undefined
     etcds.push({ ...left, etcd, genesis, decision: decideRecovery(left, wanted) })
   }
   return { cluster, cloud, masters, seats, etcds }

@@ -13,6 +13,8 @@ export interface Copy {
   index: number
   /** On hosts that heal: it does not belong to the etcd cluster that its host followed last. */
   isForeign?: boolean
+  /** On existing hosts: when it was last written. */
+  writtenMs?: number | undefined
 }
 
 /** What is left of one etcd cluster. */
@@ -59,22 +61,47 @@ export function decideRecovery<C extends Copy>(left: Left<C>, chosen?: string): 
     return { do: 'stop', reason: `etcd ${etcd} was never formed, so nothing is lost` }
   if (hasQuorum(voters, answering))
     return { do: 'wait', reason: `${count}, but they do not agree on a leader` }
-  const from = chosen === undefined ? best : copies.find(({ where }) => where === chosen)
+  const from = chosen === undefined ? best : findCopy(copies, chosen)
   if (!from) {
     const what = chosen === undefined ? 'no data and no backup' : `nothing of it in ${chosen}`
     return { do: 'stop', reason: `etcd ${etcd} has lost its quorum, and there is ${what}` }
   }
-  // Generations and terms do not compare across a restore by hand: it may raise the revision, and it resets the term.
-  const known = copies.find(({ isForeign }) => !isForeign)
-  if (chosen === undefined && stopped.length === 0 && known && known !== from)
+  const known = copies.find((copy) => !isFromOtherCluster(copies, copy))
+  if (chosen === undefined && known && known !== from)
     return {
       do: 'stop',
-      reason: `etcd ${etcd} has lost its quorum, and the data in ${from.where} belongs to another etcd cluster, as after a restore by hand. Choose it, or the cluster's own data in ${known.where}, with --from`,
+      reason: `etcd ${etcd} has lost its quorum, and the data in ${from.where} belongs to another etcd cluster, as after a restore by hand. Choose it, or the cluster's own data in ${nameOf(copies, known)}, with --from`,
     }
   // Data of an abandoned generation may be all that is left, but it must never meet members of a later one.
   const generation = Math.max(genesis.generation, ...copies.map((copy) => copy.generation)) + 1
   return { do: 'rebuild', from, generation, reason: `etcd ${etcd} has lost its quorum: ${count}` }
 }
+
+/** Covers clocks that differ, and the time that a backup takes. */
+const toleranceMs = 5 * 60_000
+
+/**
+ * Generations and terms do not compare across a manual restore, which resets the term and may raise the revision. The
+ * cluster ID does not always tell: backups lack it, and two restores with the same flags get the same one. But a cluster's
+ * log only grows, so a copy that ranks above a later backup cannot come from the same cluster.
+ */
+const isFromOtherCluster = (ranked: readonly Copy[], copy: Copy): boolean =>
+  copy.isForeign ||
+  ranked
+    .slice(ranked.indexOf(copy) + 1)
+    .some(
+      ({ kind, writtenMs = 0 }) =>
+        kind === 'backup' && writtenMs > (copy.writtenMs ?? writtenMs) + toleranceMs,
+    )
+
+/** What `--from` calls a copy. The second one on a machine is `NAME:2`. */
+export function nameOf(ranked: readonly Copy[], copy: Copy): string {
+  const place = ranked.filter(({ where }) => where === copy.where).indexOf(copy) + 1
+  return place > 1 ? `${copy.where}:${place}` : copy.where
+}
+
+export const findCopy = <C extends Copy>(ranked: readonly C[], name: string | undefined): C | undefined =>
+  ranked.find((copy) => nameOf(ranked, copy) === name)
 
 const preference = { member: 0, 'set-aside': 1, backup: 2 } as const
 

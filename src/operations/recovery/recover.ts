@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../base/errors.ts'
 import { type DataSurvey, isLost } from '../../control-plane/control-plane.ts'
+import { findCopy } from '../../core/quorum/recovery.ts'
 import { journalled } from '../journal.ts'
 import { withLockedCluster } from '../lock.ts'
 import type { Operation } from '../operation.ts'
@@ -43,7 +44,7 @@ export async function refuseIfNeedless(
   from?: string,
 ): Promise<void> {
   const { cluster, etcds } = survey
-  if (from !== undefined && !etcds.some(({ copies }) => copies.some(({ where }) => where === from))) {
+  if (from !== undefined && !etcds.some(({ copies }) => findCopy(copies, from))) {
     throw new HoldfastError('copy-not-found', `Nothing of ${cluster} is left in ${from}`, {
       remedy: `\`holdfast recover ${cluster}\` lists what is left.`,
       exitCode: 2,

@@ -1,7 +1,14 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { type Copy, decideRecovery, type Left, type Recovery } from '../../../src/core/quorum/recovery.ts'
+import {
+  type Copy,
+  decideRecovery,
+  type Left,
+  nameOf,
+  type Recovery,
+  rankCopies,
+} from '../../../src/core/quorum/recovery.ts'
 
 /*
  * testdata/recovery.txt. A case is
@@ -9,7 +16,7 @@ import { type Copy, decideRecovery, type Left, type Recovery } from '../../../sr
  *   = TITLE
  *   voters N answering N [quorum]
  *   genesis GENERATION [forming]                       := genesis 1
- *   member|set-aside|backup WHERE GENERATION/ATTEMPT TERM/INDEX [foreign]
+ *   member|set-aside|backup WHERE GENERATION/ATTEMPT TERM/INDEX [foreign | MINUTE_OF_ITS_LAST_WRITE]
  *   stopped WHERE                                      := every member was started again
  *   chosen WHERE                                       := the operator leaves it to Holdfast
  *   -> DO [from WHERE][, generation N]: REASON
@@ -18,13 +25,13 @@ const file = join(import.meta.dirname, 'testdata', 'recovery.txt')
 const cases = readFileSync(file, 'utf8').split(/^= /m).slice(1).map(parseCase)
 
 test.each(cases)('$title', ({ left, chosen, expected }) => {
-  expect(inWords(decideRecovery(left, chosen))).toBe(expected)
+  expect(inWords(decideRecovery(left, chosen), left)).toBe(expected)
   // The order in which machines answer does not matter.
-  expect(inWords(decideRecovery({ ...left, copies: left.copies.toReversed() }, chosen))).toBe(expected)
+  expect(inWords(decideRecovery({ ...left, copies: left.copies.toReversed() }, chosen), left)).toBe(expected)
 })
 
-function inWords(recovery: Recovery<Copy>): string {
-  const from = 'from' in recovery ? ` from ${recovery.from.where}` : ''
+function inWords(recovery: Recovery<Copy>, { copies }: Left<Copy>): string {
+  const from = 'from' in recovery ? ` from ${nameOf(rankCopies(copies), recovery.from)}` : ''
   const generation = 'generation' in recovery ? `, generation ${recovery.generation}` : ''
   return `-> ${recovery.do}${from}${generation}: ${recovery.reason}`
 }
@@ -60,6 +67,7 @@ function parseCase(text: string) {
         term,
         index,
         isForeign: four === 'foreign',
+        writtenMs: 60_000 * Number(four) || undefined,
       })
     }
   }

@@ -47,7 +47,7 @@ export async function findCopies(): Promise<MemberFiles | null> {
   const [pods, isSpare] = [keptManifests(), !ownManifests().etcd]
   if (!pods.etcd) return null
   const dataFolder = dataFolderIn(pods)
-  const setAsideFolders = [...foldersIn(dataFolder, 'set-aside-'), ...foldersIn(paths.stateFolder, 'etcd-2')]
+  const setAsideFolders = [...pathsIn(dataFolder, 'set-aside-'), ...pathsIn(paths.stateFolder, 'etcd-2')]
     .sort((one, other) => statSync(other).mtimeMs - statSync(one).mtimeMs)
     .slice(0, mostSetAside)
   if (isSpare && setAsideFolders.length === 0) return null
@@ -62,7 +62,15 @@ export async function findCopies(): Promise<MemberFiles | null> {
     const generation = generationOf(await revisionIn(folder, isOwn && processOf('etcd') !== undefined))
     const isForeign =
       memory?.clusterId !== undefined && memory.clusterId !== (await readLogOwner(folder))?.clusterId
-    copies.push({ kind: isOwn ? 'member' : 'set-aside', folder, generation, attempt: 1, isForeign, ...log })
+    copies.push({
+      kind: isOwn ? 'member' : 'set-aside',
+      folder,
+      generation,
+      attempt: 1,
+      isForeign,
+      writtenMs: lastWriteMs(folder),
+      ...log,
+    })
   }
   return {
     uuid: clusterUuid(),
@@ -79,10 +87,18 @@ export async function findCopies(): Promise<MemberFiles | null> {
   }
 }
 
-const foldersIn = (folder: string, prefix: string): string[] =>
+const pathsIn = (folder: string, prefix: string): string[] =>
   (existsSync(folder) ? readdirSync(folder) : [])
     .filter((name) => name.startsWith(prefix))
     .map((name) => `${folder}/${name}`)
+
+const lastWriteMs = (folder: string): number =>
+  Math.max(
+    // A running member deletes its old segments.
+    ...pathsIn(`${folder}/member/wal`, '0').map(
+      (file) => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0,
+    ),
+  )
 
 /** 0 if it cannot be read. A running member locks its file, even if it hangs. */
 async function revisionIn(folder: string, isRunning: boolean): Promise<number> {

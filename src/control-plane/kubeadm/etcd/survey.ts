@@ -4,6 +4,8 @@ import { majority } from '../../../core/quorum/majority.ts'
 import { decideRecovery, rankCopies } from '../../../core/quorum/recovery.ts'
 import { viewEtcd } from '../../../kube/etcd/view.ts'
 import { hasSpares } from '../../../spec/host-roles.ts'
+import type { Backup } from '../../../state/backups/backup.ts'
+import { isFromFuture } from '../../../state/backups/retention.ts'
 import { copyOfBackup, type DataCopy, type DataSurvey, type SurveyQuestion } from '../../control-plane.ts'
 import { provideEtcdutl } from '../steps/start-agents.ts'
 import type { StepContext } from '../steps/step-context.ts'
@@ -17,6 +19,11 @@ export async function answeringAmong(hosts: readonly SshHost[]): Promise<SshHost
   const answers = await Promise.all(hosts.map((host) => host.run(['true']).catch(() => undefined)))
   return hosts.filter((_, at) => answers[at])
 }
+
+const datedCopyOf = (backup: Backup): DataCopy => ({
+  ...copyOfBackup(backup),
+  writtenMs: isFromFuture(backup, Date.now()) ? undefined : Date.parse(backup.takenAt),
+})
 
 /** Finds the data on every master and spare that answers. Those masters are the ones that are rebuilt. */
 export async function surveyHosts(
@@ -66,7 +73,7 @@ export async function surveyHosts(
     voters: names.length,
     answering: voters.filter(({ id }) => statuses.some(({ status }) => status?.memberId === id)).length,
     quorum,
-    copies: rankCopies<DataCopy>([...found, ...(await backups(uuid)).map(copyOfBackup)]),
+    copies: rankCopies<DataCopy>([...found, ...(await backups(uuid)).map(datedCopyOf)]),
     stopped: survivors.filter(({ isStopped }) => isStopped).map(({ host }) => host.name),
   } as const
   const decision = decideRecovery(left, chosen)
