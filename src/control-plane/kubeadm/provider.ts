@@ -25,6 +25,7 @@ import {
 } from './checks/check-hosts.ts'
 import { refusals } from './checks/refusals.ts'
 import { settingsProblems } from './checks/settings-problems.ts'
+import { splitBrainProblems } from './checks/split-brain.ts'
 import { earlyKubeletProblems, unsupported } from './checks/upgrade-problems.ts'
 import { type Access, openAccess } from './connect/access.ts'
 import { type Agents, openAgents, softwareOfHosts } from './connect/agents.ts'
@@ -180,6 +181,9 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       if (!declaration.cluster.spec.hosts) return [noHosts]
       const { cluster, observation, steps, problems } = await planOf(declaration)
       const { observed, unreachable } = observation
+      // Any other finding may describe the wrong cluster.
+      const split = observed ? await splitBrainProblems(access(cluster), observed) : []
+      if (split.length > 0) return split
       const isNew =
         nodesIn(steps, 'found-cluster').length > 0 &&
         !(await store.get(keys.masterFiles(cluster.metadata.name)))

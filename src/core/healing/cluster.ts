@@ -11,8 +11,11 @@ export interface RunningEtcd {
 }
 
 /** A cluster with a quorum, as one of its members describes it. */
-export interface ServingCluster extends RunningEtcd {
+export interface Membership extends RunningEtcd {
   members: readonly { id: string; isLearner: boolean }[]
+}
+
+export interface ServingCluster extends Membership {
   /** It has a record of Holdfast's recovery that names its own ID. A restored snapshot names another one. */
   isRecovered: boolean
   /** Healing has removed a voter there, and has not replaced it yet. */
@@ -52,16 +55,17 @@ interface Evidence<C> {
   serving: readonly C[]
 }
 
-const votersIn = ({ members }: ServingCluster): number => members.filter(({ isLearner }) => !isLearner).length
+const votersIn = ({ members }: Membership): number => members.filter(({ isLearner }) => !isLearner).length
 
 /**
  * etcd derives the IDs of a cluster and of its founders from their addresses. So a snapshot that is restored on the first
- * master can get both IDs of the original, and only the member lists tell the two apart.
+ * master can get both IDs of the original, and only the member lists tell the two apart. With etcdutl's defaults, each
+ * host that restores a snapshot even gets the same IDs and the same list as the others.
  */
-export const belongsTo = (etcd: RunningEtcd, cluster: ServingCluster): boolean =>
+export const belongsTo = (etcd: RunningEtcd, cluster: Membership): boolean =>
   etcd.clusterId === cluster.clusterId &&
   cluster.members.some(({ id }) => id === etcd.memberId) &&
-  (!etcd.isAlone || votersIn(cluster) === 1)
+  (!etcd.isAlone || etcd.host === cluster.host)
 
 /**
  * The cluster whose data on this host a recovery has made obsolete, once the host follows `cluster`.
@@ -130,9 +134,9 @@ function whyNotFollowed(evidence: Evidence<ServingCluster>, cluster: ServingClus
  * A removed member runs on until one of its peers tells it. It has no quorum, so it is no rival, unless the list that
  * omits it has a single voter: that is what a restored snapshot looks like.
  */
-function rivalOf(
-  { running, serving }: Evidence<ServingCluster>,
-  cluster: ServingCluster,
+export function rivalOf(
+  { running, serving }: Pick<Evidence<Membership>, 'running' | 'serving'>,
+  cluster: Membership,
 ): string | undefined {
   const isRemoved = (etcd: RunningEtcd): boolean =>
     etcd.clusterId === cluster.clusterId &&

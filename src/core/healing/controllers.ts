@@ -45,5 +45,5 @@ export function controllerNote(host: PowerHost): HealingNote[] {
   if (reading?.state === 'unknown')
     return [{ host: name, text: `its controller does not work: ${reading.reason}` }]
   const text = 'it works, but its controller says that it is off. Correct its `power` in the declaration'
-  return isContradicted(host) ? [{ host: name, text }] : []
+  return isContradicted(host) ? [{ host: name, text, needsOperator: true }] : []
 }

@@ -100,6 +100,9 @@ export const namesOf = (hosts: readonly PoolHost[]): string[] => hosts.map(({ na
 export const currentReport = ({ report, isReporting }: PoolHost): HostReport | undefined =>
   isReporting ? report : undefined
 
+/** Agents up to the release 64de1afc test no links and report no keys. */
+export const isFromOldAgent = ({ isListening }: HostReport): boolean => isListening === undefined
+
 /** Undefined unless `from` has tested it recently. */
 export const linkBetween = (from: PoolHost, to: PoolHost): Link | undefined =>
   currentReport(from)?.links?.[to.name]

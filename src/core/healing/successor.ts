@@ -1,4 +1,13 @@
-import { currentReport, isVoter, linkBetween, type Pool, type PoolHost, servingIn, votersIn } from './pool.ts'
+import {
+  currentReport,
+  isFromOldAgent,
+  isVoter,
+  linkBetween,
+  type Pool,
+  type PoolHost,
+  servingIn,
+  votersIn,
+} from './pool.ts'
 
 /** Whether a host without a member can take a master's place, and which one is the best choice. */
 
@@ -24,6 +33,7 @@ export const isLikeMasters = ({ hosts, record }: Pool, host: PoolHost): boolean 
 export function whyUnready(pool: Pool, host: PoolHost): string | undefined {
   const report = currentReport(host)
   if (!report) return 'it does not report'
+  if (isFromOldAgent(report)) return `its agent is too old. ${update}`
   if (report.unfit) return report.unfit
   if (!report.isStandingBy) return 'it is not prepared'
   const versions = servingIn(pool).flatMap((one) => one.report?.kubernetesVersion ?? [])

@@ -3,6 +3,7 @@ import type { HealingNote } from './leadership.ts'
 import {
   currentReport,
   doubtIn,
+  isFromOldAgent,
   mixedVersionsIn,
   operatorsWorkIn,
   type Pool,
@@ -55,7 +56,7 @@ function whyNoSpare(situation: Pool & PoolWatch & { afterMs: number }, host: Poo
 
 function masterWarning(pool: Pool, host: PoolHost): string | undefined {
   const report = currentReport(host)
-  if (report && report.isListening === undefined)
+  if (report && isFromOldAgent(report))
     return 'its agent is too old to test links, so no master is replaced. Run `holdfast update cluster`'
   const keys = report?.keys
   const alike = servingIn(pool).filter((one) => (one.report?.keys ?? keys) === keys)

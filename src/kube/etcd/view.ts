@@ -44,8 +44,13 @@ export function etcdClients(identity: EtcdAccess['identity'], timeoutMs: number)
 /** One etcd cluster, seen from outside. */
 export interface EtcdView<Master = EtcdMaster> {
   members: EtcdMember[]
-  /** By machine; undefined if it did not answer. `serves` is true if it answered a linearizable read. */
-  statuses: { machine: Master; status: EtcdStatus | undefined; serves: boolean }[]
+  /** By machine; undefined if it did not answer. `serves` is true if it answered a linearizable read of `list`. */
+  statuses: {
+    machine: Master
+    status: EtcdStatus | undefined
+    serves: boolean
+    list?: { members: EtcdMember[] } | undefined
+  }[]
 }
 
 /** Asks all members at once. It also works without a quorum. */

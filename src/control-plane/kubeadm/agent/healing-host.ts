@@ -25,7 +25,7 @@ export interface HealingHost {
   probe(): Promise<Probe[]>
   /** Connects to both of etcd's ports at this address. */
   testLink(address: string): Promise<Link>
-  /** Writes and syncs a file where etcd's data belongs. @throws Error */
+  /** Writes and syncs a file wherever a new master has to write. @throws Error */
   testDisk(): Promise<void>
   /** Opens or closes etcd's ports, so that the others can test their links to a spare. @throws Error if one is taken */
   listen(isOn: boolean): Promise<void>

@@ -50,3 +50,6 @@ export const healingRecordFormat: Format<StoredRecord> = jsonFormat(
 
 /** A recovery writes this into the cluster that it has founded, so that hosts which were away follow that cluster. */
 export const recoveryRecordFormat: Format<{ clusterId: string }> = jsonFormat(object({ clusterId: string }))
+
+export const recoveredIdIn = (stored: { value: string } | undefined): string | undefined =>
+  stored && recoveryRecordFormat.tryParse(stored.value, recoveryKey)?.clusterId

@@ -3,9 +3,9 @@ import { type ClusterMemory, formerIdOf, judgeData } from '../../../core/healing
 import type { HealingNote, Leadership } from '../../../core/healing/leadership.ts'
 import { decideOwn, type OwnState } from '../../../core/healing/own.ts'
 import { type HostReport, learnerIn, needsSuccessor } from '../../../core/healing/pool.ts'
-import { noticeMs } from '../../../core/healing/watch.ts'
 import { memberFile } from '../paths.ts'
 import type { HealingHost } from './healing-host.ts'
+import { lastingNotes } from './lasting-notes.ts'
 import { type HealingOptions, type Leading, leader } from './lead.ts'
 import { type ObservedPool, type Probe, poolObserver } from './pool.ts'
 import { selfTester } from './self-test.ts'
@@ -21,6 +21,8 @@ export interface Healer {
   leadership(): Leadership | undefined
   /** At the last tick, this host followed no cluster, and no operator was at work there. */
   isLeaderless(): boolean
+  /** At the last tick, its cluster had a quorum, and this host's etcd answered but was no working voter of it. */
+  hasStrayEtcd(): boolean
   notes(): readonly HealingNote[]
 }
 
@@ -31,6 +33,7 @@ interface Outcome {
   leading?: Leading
   warnings?: HealingNote[]
   isLeaderless?: boolean
+  hasStrayEtcd?: boolean
   isUrgent?: boolean
 }
 
@@ -80,8 +83,13 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     })
     const foreign = isStandingBy && pool.ownEtcd !== 'silent' ? 'someone else runs etcd there' : undefined
     const reaches = probes.flatMap(({ name, members }) => (members ? name : []))
-    const report = { ...facts, unfit: facts.unfit ?? foreign ?? unfit, reaches, ...tested }
-    if (member && otherData && !isStandingBy) Object.assign(report, aboutOtherData(self, otherData))
+    const report = {
+      ...facts,
+      unfit: facts.unfit ?? foreign ?? unfit,
+      reaches,
+      ...tested,
+      ...(member && otherData && !isStandingBy && aboutOtherData(self, otherData)),
+    }
     const own: OwnState = {
       name: self,
       hasManifests,
@@ -117,7 +125,8 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     const report = await follow(pool, probes, memory, wasBusy)
     const isUrgent = learnerIn(pool) !== undefined && pool.record.swap !== undefined
     const status = probes.find(({ name }) => name === self)?.status
-    if (pool.ownEtcd !== 'serves' || !status || status.leaderId !== status.memberId) return { isUrgent }
+    if (pool.ownEtcd !== 'serves') return { isUrgent, hasStrayEtcd: pool.ownEtcd !== 'silent' }
+    if (!status || status.leaderId !== status.memberId) return { isUrgent }
     const hosts = pool.hosts.map((one) => (one.name === self ? { ...one, report, isReporting: true } : one))
     const leading = await lead({ ...pool, hosts }, status, atMs)
     const isDue = leading.notes.some(({ inMs }) => inMs && inMs < 2 * pausesMs.usual)
@@ -145,6 +154,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     isBusy: steps.isBusy,
     leadership: () => last.leading?.leadership,
     isLeaderless: () => last.isLeaderless ?? false,
+    hasStrayEtcd: () => last.hasStrayEtcd ?? false,
     notes: () => notes,
   }
 }
@@ -172,22 +182,5 @@ function stepRunner({ nowMs, reportWaiting }: HealingHost): {
         })
     },
     isBusy: () => nowMs() < busyUntilMs,
-  }
-}
-
-/** Leaves out warnings about passing states, and records an event for each one that needs an operator. */
-function lastingNotes({ nowMs, recordEvent }: HealingHost): (notes: readonly HealingNote[]) => HealingNote[] {
-  let seen = new Map<string, { sinceMs: number; isShown: boolean }>()
-  return (notes) => {
-    const before = seen
-    seen = new Map()
-    return notes.filter(({ host, text, needsOperator }) => {
-      const key = `${host}: ${text}`
-      const { sinceMs = nowMs(), isShown: wasShown = false } = before.get(key) ?? {}
-      const isShown = nowMs() - sinceMs >= noticeMs
-      seen.set(key, { sinceMs, isShown })
-      if (isShown && !wasShown && needsOperator) recordEvent('EtcdNeedsOperator', text, host)
-      return isShown
-    })
   }
 }

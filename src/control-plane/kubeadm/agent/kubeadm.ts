@@ -1,6 +1,9 @@
+import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
+import { connect } from 'node:net'
 import { command, ctr } from '../../../agent/command.ts'
 import { readIfThere, writeDurably } from '../../../agent/files.ts'
+import { succeeds } from '../../../base/errors.ts'
 import {
   type ClusterConfiguration,
   type NodeIdentity,
@@ -23,6 +26,15 @@ export async function criSocket(): Promise<string | undefined> {
   return /container-?runtime-?endpoint(?:=|: *"?)(unix:[^\s"]+)/i.exec(
     (await Promise.all(files)).join('\n'),
   )?.[1]
+}
+
+/** kubelet stays healthy for minutes after its runtime has stopped. */
+export async function runtimeAnswers(): Promise<boolean> {
+  const endpoint = await criSocket()
+  // kubeadm always records it, so an administrator has configured kubelet in another way.
+  if (!endpoint) return true
+  const socket = connect(endpoint.replace(/^unix:(\/\/)?/, ''))
+  return succeeds(once(socket, 'connect')).finally(() => socket.destroy())
 }
 
 /** Runs kubeadm with a configuration, so that it asks neither the cluster nor the internet. */

@@ -10,10 +10,10 @@ import { forcesNewCluster } from '../manifests/etcd-guard.ts'
 import { fingerprintsOf } from '../manifests/fingerprint.ts'
 import { dataFolderIn, imagesIn, type Manifests, versionIn } from '../manifests/static-pod.ts'
 import { nodePath } from '../observe/nodes.ts'
-import { inKubernetes } from '../paths.ts'
+import { inKubernetes, manifestsFolder, stateFolder } from '../paths.ts'
 import { lackingMbFor } from './etcd.ts'
 import type { HealingHost } from './healing-host.ts'
-import { provideImages } from './kubeadm.ts'
+import { provideImages, runtimeAnswers } from './kubeadm.ts'
 import { kubeletProblem } from './kubelet-restarts.ts'
 import { ownPause, readMemory, whyDataLost, whyUnmounted } from './own-state.ts'
 import { ownManifests, readSpareManifests } from './static-pods.ts'
@@ -29,16 +29,19 @@ interface Inspection {
 }
 
 async function inspect(manifests: Manifests, isSpare: boolean): Promise<Inspection> {
-  return {
-    ...(await fingerprintsOf(localHost(), manifests)),
-    kubernetesVersion: versionIn(manifests),
-    lacks: isSpare ? await whyLacking(manifests) : undefined,
+  const kubernetesVersion = versionIn(manifests)
+  try {
+    const fingerprints = await fingerprintsOf(localHost(), manifests)
+    return { ...fingerprints, kubernetesVersion, lacks: isSpare ? await whyLacking(manifests) : undefined }
+  } catch (error) {
+    return { kubernetesVersion, lacks: messageOf(error) }
   }
 }
 
 async function whyLacking(manifests: Manifests): Promise<string | undefined> {
   const problem = await kubeletProblem()
   if (problem) return `its kubelet is broken: ${problem}`
+  if (!(await runtimeAnswers())) return 'its container runtime does not answer'
   const [image] = (await provideImages(imagesIn(manifests))) ?? []
   return image && `it lacks the image ${image}`
 }
@@ -52,18 +55,17 @@ function inspector(): (manifests: Manifests, isSpare: boolean) => Inspection {
     if (!isRunning && (key !== last.key || performance.now() - last.atMs > inspectEveryMs)) {
       isRunning = true
       void inspect(manifests, isSpare)
-        .catch(
-          (error: unknown): Inspection => ({
-            kubernetesVersion: versionIn(manifests),
-            lacks: messageOf(error),
-          }),
-        )
+        // A manifest is not YAML.
+        .catch((error: unknown): Inspection => ({ lacks: messageOf(error) }))
         .then((found) => {
           last = { key, atMs: performance.now(), found }
           isRunning = false
         })
     }
-    return key === last.key ? last.found : { lacks: 'it is checking its files' }
+    const lacks = 'it is checking its files'
+    if (key !== last.key) return { lacks }
+    // A runtime or a disk that hangs must not leave a good result standing.
+    return performance.now() - last.atMs > 2 * inspectEveryMs ? { ...last.found, lacks } : last.found
   }
 }
 
@@ -83,9 +85,15 @@ async function whyNoRoom(manifests: Manifests, sizeBytes: number): Promise<strin
 /** Linux's O_TMPFILE. kubeadm wants etcd's folder empty, and a file without a name is never left behind. */
 const unnamed = 0o20000000 | constants.O_DIRECTORY | constants.O_WRONLY
 
-/** A disk that is read-only, or that fails, still reports free space. @throws Error */
+/** A disk that is read-only, or that fails, still reports free space. etcd often has a disk of its own. @throws Error */
 export async function testDisk(): Promise<void> {
-  const folder = existingFolder(readSpareManifests() ?? {})
+  for (const folder of [existingFolder(readSpareManifests() ?? {}), stateFolder, dirname(manifestsFolder)])
+    await writeIn(folder).catch((cause: unknown) => {
+      throw new Error(`${folder}: ${messageOf(cause)}`, { cause })
+    })
+}
+
+async function writeIn(folder: string): Promise<void> {
   const file = await open(folder, unnamed, 0o600).catch(async (error: unknown) => {
     if (!isErrno(error, 'ENOTSUP', 'EISDIR')) throw error
     const named = await open(`${folder}/.holdfast-test`, 'w', 0o600)
@@ -103,11 +111,13 @@ export function ownReporter(name: string, zone: string | undefined): HealingHost
   const inspected = inspector()
   const labelled = zoneReader(name)
   return async ({ state, sizeBytes }) => {
-    const [running, spare, memory] = [ownManifests(), readSpareManifests(), await readMemory()]
+    const [running, spare] = [ownManifests(), readSpareManifests()]
+    // A member that serves has its disk and its data.
+    const memory = state === 'serves' ? undefined : await readMemory()
     const manifests = { ...spare, ...running }
     const hasManifests = Object.keys(running).length > 0
     const isStandingBy = spare !== undefined && !hasManifests
-    const unmounted = state === 'serves' ? undefined : whyUnmounted(memory)
+    const unmounted = whyUnmounted(memory)
     const { lacks, ...digests } = inspected(manifests, isStandingBy)
     // Without a memory of its disk, a missing mount would look like lost data.
     const mayHaveLost = memory && !unmounted && running.etcd && state === 'silent'
@@ -123,7 +133,7 @@ export function ownReporter(name: string, zone: string | undefined): HealingHost
       zone: zone ?? labelled(),
       pause: await ownPause(),
       doubt:
-        running.etcd && /force.new/i.test(running.etcd) && forcesNewCluster(running.etcd)
+        running.etcd && forcesNewCluster(running.etcd)
           ? `etcd on ${name} has the flag --force-new-cluster, so its next start removes all other members. Remove that flag`
           : undefined,
     }

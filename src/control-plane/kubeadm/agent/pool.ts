@@ -23,8 +23,8 @@ import {
   healingRecordFormat,
   hostReportFormat,
   recordKey,
+  recoveredIdIn,
   recoveryKey,
-  recoveryRecordFormat,
   reportKey,
 } from './healing-records.ts'
 
@@ -136,7 +136,11 @@ export function poolObserver(
   }
 }
 
-const runningEtcd = ({ name: host, status, members }: Probe): RunningEtcd | undefined =>
+export const runningEtcd = ({
+  name: host,
+  status,
+  members,
+}: Pick<Probe, 'name' | 'status' | 'members'>): RunningEtcd | undefined =>
   status && {
     host,
     clusterId: status.clusterId,
@@ -154,9 +158,8 @@ async function readClusters(self: string, probes: readonly Probe[]): Promise<Rea
     const [etcd, { members, client }] = [runningEtcd(probe), probe]
     if (!etcd || !members || clusters.some((cluster) => belongsTo(etcd, cluster))) continue
     const items = new Map((await client.range(healingFolder)).items.map((item) => [item.key, item]))
-    const [recovery, stored] = [items.get(recoveryKey), items.get(recordKey)]
-    const isRecovered =
-      !!recovery && recoveryRecordFormat.tryParse(recovery.value, recoveryKey)?.clusterId === etcd.clusterId
+    const stored = items.get(recordKey)
+    const isRecovered = recoveredIdIn(items.get(recoveryKey)) === etcd.clusterId
     const found = stored && healingRecordFormat.tryParse(stored.value, recordKey)
     const raftIndex = probe.status?.raftIndex ?? 0
     const isOwn =

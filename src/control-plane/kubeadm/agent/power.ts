@@ -26,6 +26,7 @@ import { controlsFormat, type PowerControl } from '../power/controls.ts'
 import { hasWorkloads, kubeletAnswers, listPowerNodes, setOutOfService } from '../power/nodes.ts'
 import { type AgentSettings, clusterIn } from '../settings.ts'
 import { type FenceCalls, type FenceDependencies, fenceCalls } from './fence-calls.ts'
+import { lastingNotes } from './lasting-notes.ts'
 
 export const powerKey = '/holdfast/power'
 
@@ -79,6 +80,7 @@ export function powerKeeper(
 ): (leadership: Leadership | undefined) => Promise<HealingNote[]> {
   const healing = healingOf(clusterIn(settings).spec)
   const calls = fenceCalls(dependencies)
+  const announce = lastingNotes(dependencies)
   const refusals = new Map<string, number>()
   /** Most clusters have no power control, and need not ask etcd about it again. */
   let isUnused = false
@@ -109,6 +111,7 @@ export function powerKeeper(
     const known = new Map(Object.entries(boots))
     const confirmed = confirmControllers(known, hosts)
     const { record: next, steps, notes } = decidePower({ ...observation, ...watch, ...healing, confirmed })
+    announce(notes.filter(({ needsOperator }) => needsOperator))
     // Leadership is no lock. Of two agents that decide at once, only one can store its record.
     const text =
       (next || confirmed !== known) &&

@@ -51,7 +51,7 @@ import { stopPublisher } from './components.ts'
 import { keepEndpointName } from './endpoint.ts'
 import { ownKeys, ownMember, ownUrl } from './etcd.ts'
 import { ownSettings } from './files.ts'
-import { healer } from './healing.ts'
+import { type Healer, healer } from './healing.ts'
 import { installedKeeper } from './installed.ts'
 import { keepCrossSigned } from './key-history.ts'
 import { kubeletKeeper } from './kubelet-restarts.ts'
@@ -101,7 +101,7 @@ export async function runResident(): Promise<void> {
     await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), settings.node)])
   if (stored.role === 'master') void repeat('certificates', minuteMs, certificateKeeper(), sleepUnlessExpired)
   if (stored.role === 'master') void repeat('cross-signed certificates', 2_000, keepCrossSigned)
-  startHealing(stored, cluster)
+  const own = startHealing(stored, cluster)
   if (settings.role === 'master') {
     void leaveSlowDisk(ownUrl)
     watchManifestCopies(reportWaiting)
@@ -110,7 +110,7 @@ export async function runResident(): Promise<void> {
       apiserverPort: () => Number(apiPortIn(ownManifests())),
       recentBackups: () => backupsInFolder(backupsFolder).list(identity.cluster, ignoreNewer),
     })
-    void sleep(minuteMs).then(() => repeat('backups', minuteMs, () => backUpIfDue(cluster)))
+    void sleep(minuteMs).then(() => repeat('backups', minuteMs, () => backUpIfDue(cluster, own)))
     void sleep(minuteMs).then(() => repeat('space of etcd', minuteMs, spaceKeeper()))
     void repeat('apiserver', probeEveryMs, livenessKeeper())
     void repeat(
@@ -128,13 +128,13 @@ export async function runResident(): Promise<void> {
 const presentRole = ({ role, pool }: AgentSettings): Role =>
   pool && (existsSync(spareManifests) || !manifestPlaces('kube-apiserver').some(existsSync)) ? 'node' : role
 
-function startHealing(settings: AgentSettings, { spec }: ClusterSpec): void {
+function startHealing(settings: AgentSettings, { spec }: ClusterSpec): Healer | undefined {
   const { node: self, pool = [] } = settings
   const healing = healingOf(spec)
-  if (!healing?.isEnabled) return
+  if (!healing?.isEnabled) return undefined
   void repeat('kubelet', 5_000, kubeletKeeper(healing.afterMs))
   void repeat('stopped components', 5_000, stopPublisher(self))
-  if (!pool.some(({ name }) => name === self)) return
+  if (!pool.some(({ name }) => name === self)) return undefined
   const hosts = spec.hosts ?? []
   const zone = hosts.find(({ name }) => name === self)?.zone
   const own = healer(
@@ -164,6 +164,7 @@ function startHealing(settings: AgentSettings, { spec }: ClusterSpec): void {
     await sleep(lastEventsMs)
     if (!own.isBusy()) await command('systemctl', ['try-restart', '--no-block', agentUnit])
   })
+  return own
 }
 
 const identityOf = (
@@ -237,7 +238,12 @@ const isVoter = (): Promise<boolean> =>
   )
 
 /** Each follower keeps backups on its own disk. The leader has enough to do. */
-async function backUpIfDue({ metadata, spec }: ClusterSpec): Promise<'skipped' | undefined> {
+async function backUpIfDue(
+  { metadata, spec }: ClusterSpec,
+  own: Healer | undefined,
+): Promise<'skipped' | undefined> {
+  // A snapshot that someone is trying here must not become the cluster's newest backup.
+  if (own?.hasStrayEtcd()) return 'skipped'
   const taken = await backupsInFolder(backupsFolder).list(metadata.name, ignoreNewer)
   if (!isDue(taken, 'main', Date.now(), backupIntervalMs(spec))) return 'skipped'
   const { leads, urls } = await roleInEtcd()

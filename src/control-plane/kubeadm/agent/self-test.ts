@@ -63,10 +63,10 @@ export function selfTester(
   const testDisk = (): Promise<string | undefined> =>
     host.testDisk().then(
       () => undefined,
-      (error: unknown) => `it cannot write to etcd's disk: ${messageOf(error)}`,
+      (error: unknown) => `it cannot write to its disk: ${messageOf(error)}`,
     )
   const links = repeated<SelfTest['links']>(host.nowMs, testLinks, undefined)
-  const diskProblem = repeated(host.nowMs, testDisk, "a write to etcd's disk has not finished")
+  const diskProblem = repeated(host.nowMs, testDisk, 'a write to its disk has not finished')
   return async ({ isNeeded, isStandingBy, mayListen }) => {
     const portProblem = await host.listen(isNeeded && mayListen).then(
       () => undefined,

@@ -25,6 +25,7 @@ import type { ObservedCluster } from '../observe/observe.ts'
 import { rotateCommand, unfinishedRotation } from '../rotation/record.ts'
 import { clusterIn, withWorkingAddons } from '../settings.ts'
 import { sharedAddressErrors } from './check-balancer.ts'
+import { splitBrainProblems } from './split-brain.ts'
 
 /**
  * What a working cluster on hosts needs, seen through one of its masters.
@@ -74,6 +75,7 @@ export async function checkHosts(
     ),
     // Kubernetes moves the pods of a lost worker. Nothing proves that it will come back.
     asWarning(result('workers-ready', 'Workers are ready', problems(workers), `${workers.length} workers`)),
+    ...(await splitBrain(access, observed)),
     etcdCheck(observed, voters(masters), asApplied),
     conversion(observed, masters, balancer),
     ...(shared
@@ -114,6 +116,16 @@ async function apiserverError({ apiserverOn }: Access, host: SshHost): Promise<s
 
 /** /readyz lists every check. */
 const failedChecksIn = (text: string): string => text.match(/(?<=\[-\])\S+/g)?.join(', ') ?? text
+
+async function splitBrain(access: Access, observed: ObservedCluster): Promise<CheckResult[]> {
+  const problems = await splitBrainProblems(access, observed).then(
+    (found) => found.map(({ message, remedy }) => `${message}. ${remedy}`),
+    (error: unknown) => [messageOf(error)],
+  )
+  return problems.length > 0
+    ? [result('split-brain', 'All masters run the same etcd cluster', problems, '')]
+    : []
+}
 
 function unfinished(nodes: readonly HostNode[]): CheckResult[] {
   const names = nodes.flatMap(({ name, isDrained }) => (isDrained ? [name] : []))

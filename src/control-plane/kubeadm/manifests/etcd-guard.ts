@@ -1,4 +1,4 @@
-import { flagIn, mainContainer, parsePod, translateManifest } from './static-pod.ts'
+import { flagIn, mainContainer, parsePod, sharedPod, translateManifest } from './static-pod.ts'
 
 /**
  * etcd founds a cluster if its folder is empty, unless its state is `existing`. The new cluster may even get the ID of the
@@ -9,7 +9,7 @@ const flagOf = (manifest: string, name: string): string | undefined =>
   flagIn({ etcd: manifest }, 'etcd', name)
 
 const variablesOf = (manifest: string): { name: string; value?: string }[] =>
-  mainContainer(parsePod(manifest), 'etcd').env ?? []
+  mainContainer(sharedPod(manifest), 'etcd').env ?? []
 
 /** etcd takes each flag from a variable too, and refuses to start if it has both. */
 const variableOf = (flag: string): string => `ETCD_${flag.toUpperCase().replaceAll('-', '_')}`
@@ -26,7 +26,7 @@ export const canFoundCluster = (manifest: string): boolean =>
 
 /** Whether etcd would get a further flag. A shell or wrapper has options of its own, and a configuration file overrides all flags. */
 export function takesFlags(manifest: string): boolean {
-  const { command = ['etcd'], args = [] } = mainContainer(parsePod(manifest), 'etcd')
+  const { command = ['etcd'], args = [] } = mainContainer(sharedPod(manifest), 'etcd')
   const words = [...command, ...args].map(String)
   const program = words[words.findIndex((word) => word.startsWith('-')) - 1] ?? ''
   return /(^|\/)etcd$/.test(program) && !settingOf(manifest, 'config-file')

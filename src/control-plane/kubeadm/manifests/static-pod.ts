@@ -52,7 +52,7 @@ export const parsePod = (manifest: string): StaticPod => parseKubernetesYaml<Sta
 const recentPods = new Map<string, StaticPod>()
 
 /** The agent asks about the same few manifests every second or two. The result is shared, so it must not be changed. */
-function sharedPod(manifest = ''): StaticPod {
+export function sharedPod(manifest = ''): StaticPod {
   if (recentPods.size > 16) recentPods.clear()
   const pod = recentPods.get(manifest) ?? parsePod(manifest)
   recentPods.set(manifest, pod)

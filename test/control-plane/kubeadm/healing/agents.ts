@@ -28,7 +28,7 @@ export async function runAgents(world: World): Promise<void> {
   const due = world.timers.filter(({ atMs, host }) => atMs <= world.nowMs && runs(world, host))
   world.timers = world.timers.filter((timer) => !due.includes(timer))
   for (const { run } of due) run()
-  for (const host of world.pool) {
+  for (const host of world.layout.isReversed ? world.pool.toReversed() : world.pool) {
     // Without its certificates, an agent reaches no etcd.
     if (!runs(world, host) || !host.hasAgent || !host.keys) continue
     host.agent ??= startAgent(world, host)

@@ -38,14 +38,16 @@ const hasMemberData = (world: World, host: Host): boolean =>
 const isUnfit = (world: World, host: Host): boolean =>
   host.cannotJoin || !!host.lacks || host.keys !== world.keys || host.files !== 'common'
 
+const isBroken = (host: Host): boolean =>
+  host.isHanging || !host.isMounted || host.isReadOnly || host.manifests === 'no-etcd'
+
 function isFaulty(world: World, host: Host): boolean {
   const isDown = host.isOff ? host.isDead : !runs(world, host)
-  const isBroken = host.isHanging || !host.isMounted || host.isReadOnly || host.manifests === 'no-etcd'
   const hasLostData = votes(world, host) && !hasMemberData(world, host)
   const isLeftOut = !!host.data && host.data.cluster !== world.cluster
   return (
     isDown ||
-    isBroken ||
+    isBroken(host) ||
     isUnfit(world, host) ||
     hasLostData ||
     isLeftOut ||
@@ -172,6 +174,19 @@ export function comparison(layout: Layout) {
       : undefined
   }
 
+  /** A member that lost its data needs no spare, so it must rejoin even while a former master is dead. */
+  function whyNotRejoined(): string | undefined {
+    const voters = healed.pool.filter((host) => votes(healed, host))
+    const isUndisturbed =
+      !!healed.leader &&
+      healed.cluster.origin === 'holdfast' &&
+      healed.blocks.length === 0 &&
+      !isAnyAtWork(healed) &&
+      voters.length === layout.masters.length &&
+      voters.every((host) => runs(healed, host) && !isBroken(host) && !isUnfit(healed, host))
+    return isUndisturbed && voters.some(({ data }) => !data) ? 'leaves a member without data' : undefined
+  }
+
   /** With everything repaired, only a lost quorum or an administrator's work can keep it from full strength. */
   function whyUnhealed(): string | undefined {
     if (!healed.leader) return undefined
@@ -213,7 +228,11 @@ export function comparison(layout: Layout) {
     apply: (line: string): void => applyLine(worlds, line),
     /** With the faults that are left. A swap and a restart take `after` and `boot` to begin. */
     settle: () =>
-      settle(whyWeaker, (layout.hasPower ? 4.5 : 2) * layout.afterMs, 30 * minuteMs + 4 * layout.afterMs),
+      settle(
+        () => whyWeaker() ?? whyNotRejoined(),
+        (layout.hasPower ? 4.5 : 2) * layout.afterMs,
+        30 * minuteMs + 4 * layout.afterMs,
+      ),
     settleRepaired: () =>
       settle(() => whyWeaker() ?? whyUnhealed(), minuteMs, 30 * minuteMs + 4 * layout.afterMs),
     /** Once a voter's reverted disk has cost either cluster its writes, nothing is left to compare. */

@@ -326,7 +326,7 @@ export function continueWork(world: World): void {
     if (host.work !== 'adding' || !world.leader || !runs(world, host)) continue
     if (memberOn(world, host)) host.work = undefined
     else if (!addMember(world, world.leader, host.name, false))
-      Object.assign(host, { work: undefined, data: undefined })
+      Object.assign(host, { work: undefined, data: undefined, isUp: false })
   }
 }
 
@@ -338,7 +338,7 @@ function continueJoin(world: World, host: Host): void {
   const member = memberOn(world, host)
   if (member && host.manifests === 'none') removeMember(world, world.leader, member.id)
   else if (!member && !addMember(world, world.leader, host.name, true))
-    Object.assign(host, { manifests: 'all', data: undefined })
+    Object.assign(host, { manifests: 'all', data: undefined, isUp: false })
   else if (member && (!member.isLearner || !promoteMember(world, world.leader, member.id)))
     Object.assign(host, { work: undefined, pause: undefined })
 }

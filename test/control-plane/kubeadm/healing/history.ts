@@ -126,11 +126,8 @@ export function randomFaults(
 
 const verbs = kinds.map(([, , begin]) => begin.split(' ')[0])
 
-/**
- * Every other history has only a few kinds of faults, so that rare combinations come up more often.
- * @param only those kinds, instead of random ones
- */
-export function randomHistory(seed: number, only?: readonly string[]): History {
+/** Every other history has only a few kinds of faults, so that rare combinations come up more often. */
+export function randomHistory(seed: number, focus?: Focus): History {
   const pick = randomFrom(seed)
   const [masters, spares, hasPower] = [pick([3, 3, 5]), pick([0, 1, 1, 1, 2]), pick([true, false, false])]
   const names = [...'abcdefg']
@@ -142,9 +139,13 @@ export function randomHistory(seed: number, only?: readonly string[]): History {
   const options = [hasPower && 'power', pick([false, 'old-etcd']), pick([false, `zones ${zones}`])].filter(
     Boolean,
   )
-  const allowed = only ?? pick([verbs, ['dies', pick(verbs), pick(verbs), pick(verbs)]])
+  const allowed = focus?.verbs ?? pick([verbs, ['dies', pick(verbs), pick(verbs), pick(verbs)]])
   const count = pick([1, 2, 3, 3, 4, 4, 5, 6])
-  return { hosts, options, faults: randomFaults(pick, hosts, count, (verb) => allowed.includes(verb)) }
+  const faults = [
+    ...(focus?.given ?? []),
+    ...randomFaults(pick, hosts, count, (verb) => allowed.includes(verb)),
+  ]
+  return { hosts, options: [...options, ...pick([[], ['reversed']])], faults }
 }
 
 export const eventsOf = (faults: readonly Fault[]): { line: string; atMs: number }[] =>
@@ -201,12 +202,14 @@ export interface Focus {
   verbs: string[]
   /** Matches the story, with `; ` between its lines. */
   story?: RegExp
+  /** Faults that every history has besides the random ones, for a rule that matters only within a few seconds. */
+  given?: Fault[]
 }
 
 /** Plays these seeds, and yields each history that breaks a promise, shrunk. */
 export async function* search(firstSeed: number, count: number, focus?: Focus): AsyncGenerator<Finding> {
   for (let seed = firstSeed; seed < firstSeed + count; seed++) {
-    const history = randomHistory(seed, focus?.verbs)
+    const history = randomHistory(seed, focus)
     if (focus?.story?.test(storyOf(history).join('; ')) === false) continue
     const [promise] = (await play(storyOf(history))).broken
     if (promise)

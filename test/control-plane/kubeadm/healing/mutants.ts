@@ -82,13 +82,20 @@ export const mutants: Record<string, Mutant> = {
     'etcd-hangs is-cut-from',
     /^masters a,b,c spares.*([bc]) etcd-works.*a is-cut-from \1/,
   ),
-  'a removal waits for the tests of links': without(
-    core('decide'),
-    'linksTestedMs = 10_000',
-    'linksTestedMs = 0',
-    'etcd-hangs is-cut-from',
-    /^masters a,b,c spares.*([bc]) etcd-works.*a is-cut-from \1/,
-  ),
+  'a removal waits for the tests of links': {
+    ...without(
+      core('decide'),
+      'linksTestedMs = 10_000',
+      'linksTestedMs = 0',
+      'is-cut-from',
+      /^masters a,b,c spares d .*reversed.*has-everything; pass [12]0s; a is-cut-from c/,
+    ),
+    // c uses up its wait while it has no successor.
+    given: [
+      { begin: 'c etcd-hangs', end: 'c etcd-works', atMs: 0, forMs: 70_000 },
+      { begin: 'd lacks an image', end: 'd has-everything', atMs: 0, forMs: 70_000 },
+    ],
+  },
   'a rival holds healing': without(
     core('pool'),
     ' ?? pool.rival ?? foreignChangeIn(pool)',

@@ -21,6 +21,9 @@ interface Past {
   /** When each host last could have become a master, and last could not have served under any leader. */
   soundMs: Map<Host, number>
   unusableMs: Map<Host, number>
+  /** When its disk and its links last worked. An agent tests these at different moments. */
+  writableMs: Map<Host, number>
+  linkedMs: Map<Host, number>
   /** When each last had the cluster's keys. */
   currentKeysMs: Map<Host, number>
   /** When an administrator's restore on each was last hidden from the agents. */
@@ -40,6 +43,8 @@ export function pastOf(world: World): Past {
     pasts.set(world, {
       soundMs: new Map(),
       unusableMs: new Map(),
+      writableMs: new Map(),
+      linkedMs: new Map(),
       currentKeysMs: new Map(),
       hiddenMs: new Map(),
       hasVacated: false,
@@ -52,13 +57,16 @@ const servingIn = (world: World): Host[] =>
 
 /** Call it after each round. */
 export function watchHosts(world: World): void {
-  const { soundMs, unusableMs, currentKeysMs, hiddenMs } = pastOf(world)
+  const { soundMs, writableMs, linkedMs, unusableMs, currentKeysMs, hiddenMs } = pastOf(world)
   const serving = servingIn(world)
   for (const host of world.pool) {
-    const isPrepared = host.manifests === 'none' && host.hasSpareManifests && !host.lacks && !host.work
-    const works = runs(world, host) && host.isMounted && !host.isReadOnly
-    if (isPrepared && works && serving.every((voter) => isFullyLinked(world, host, voter)))
-      soundMs.set(host, world.nowMs)
+    // A host that an administrator has replaced becomes a spare like any other.
+    const isFree = !host.work || host.work === 'removed'
+    const isPrepared = host.manifests === 'none' && host.hasSpareManifests && !host.lacks && isFree
+    if (!host.isReadOnly) writableMs.set(host, world.nowMs)
+    if (serving.every((voter) => isFullyLinked(world, host, voter))) linkedMs.set(host, world.nowMs)
+    if (isPrepared && runs(world, host) && host.isMounted)
+      soundMs.set(host, Math.min(writableMs.get(host), linkedMs.get(host)))
     if (host.keys === world.keys) currentKeysMs.set(host, world.nowMs)
     const couldLead = (voter: Host): boolean =>
       voter !== host &&
@@ -67,6 +75,8 @@ export function watchHosts(world: World): void {
       world.pool.every((other) => isFullyLinked(world, voter, other))
     if (!host.isUp || host.data.cluster !== world.cluster || !serving.some(couldLead))
       unusableMs.set(host, world.nowMs)
+    // The leader sees at once that it is back.
+    else if (serves(host) && world.blocks.length === 0) unusableMs.delete(host)
     const canTell =
       hasWorkingAgent(world, host) &&
       !host.isReadOnly &&

@@ -32,6 +32,7 @@ function layoutIn(line: string): Layout {
     zones: after('zones'),
     hasPower,
     isOldEtcd,
+    isReversed: line.includes('reversed'),
     afterMs: durationMs(after('after') ?? '5m'),
   }
 }

@@ -106,6 +106,8 @@ export interface Layout {
   hasPower: boolean
   /** Before 3.6.11, etcd accepts no learner while any voter is silent. */
   isOldEtcd: boolean
+  /** The agents take their turns from the last host to the first, so the first leader decides after the others' reports. */
+  isReversed: boolean
   afterMs: number
 }
 

@@ -1,0 +1,49 @@
+import { blocker, type Problem } from '../../../base/errors.ts'
+import { rivalOf } from '../../../core/healing/cluster.ts'
+import { type EtcdView, viewEtcd } from '../../../kube/etcd/view.ts'
+import { recoveredIdIn, recoveryKey } from '../agent/healing-records.ts'
+import { runningEtcd } from '../agent/pool.ts'
+import type { Clients } from '../connect/clients.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
+import { manifestsFolder } from '../paths.ts'
+
+const remedy = `Decide which one has the data that you want to keep. On the hosts of any other, move ${manifestsFolder}/etcd.yaml out of its folder. Then \`holdfast update cluster --yes\` sets their data aside and adds them again.`
+
+/**
+ * Finds masters that run different etcd clusters, as after a manual restore on one of them.
+ *
+ * An observation follows the member list of one master. If that is the restored one, a plan would replace the data of
+ * all the others. So the masters that the list omits are asked too.
+ */
+export async function splitBrainProblems(
+  access: Pick<Clients, 'etcd'>,
+  { etcd, nodes }: Pick<ObservedCluster, 'etcd' | 'nodes'>,
+): Promise<Problem[]> {
+  const omitted = nodes
+    .filter(({ member, manifests }) => !member && manifests.includes('etcd'))
+    .map(({ name, address }) => ({ id: name, address }))
+  const followed = etcd.statuses.find(({ serves }) => serves)
+  if (!followed || (omitted.length === 0 && !rivalIn(etcd.statuses))) return []
+  const { clients } = await access.etcd()
+  const [others, recovery] = await Promise.all([
+    viewEtcd(clients, omitted, 'main'),
+    clients.of(followed.machine, 'main').get(recoveryKey),
+  ])
+  const rival = rivalIn([...etcd.statuses, ...others.statuses], recoveredIdIn(recovery))
+  return rival ? [blocker('cluster', rival, remedy)] : []
+}
+
+/** Compares every etcd with the first one that has a quorum. One that a recovery has left behind does not count. Pure. */
+function rivalIn(statuses: EtcdView['statuses'], recoveredId?: string): string | undefined {
+  const all = statuses.flatMap(({ machine, status, list }) => {
+    const etcd = runningEtcd({ name: machine.id, status, members: list?.members })
+    return etcd ? { ...etcd, members: list?.members ?? [] } : []
+  })
+  const serving = all.filter(({ members }) => members.length > 0)
+  const [cluster] = serving
+  if (!cluster) return undefined
+  const running = all.filter(
+    ({ generation }) => cluster.clusterId !== recoveredId || generation >= cluster.generation,
+  )
+  return rivalOf({ running, serving }, cluster)
+}
