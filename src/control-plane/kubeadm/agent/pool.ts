@@ -202,6 +202,13 @@ function describeMember(host: Probe, cluster: ReadCluster): PoolMember | undefin
   }
 }
 
+/**
+ * A snapshot that is restored on the first master can have that member's IDs. The leader's heartbeats then crash it, so
+ * it is removed like any damaged member. That ends the heartbeats, and it would serve the snapshot as a second cluster.
+ */
+const isRemovedAsDamaged = (own: RunningEtcd, { clusterId, record }: ReadCluster): boolean =>
+  own.clusterId === clusterId && record.rejoining === own.host && !!record.swap?.includes(own.memberId)
+
 function describeOwn(
   own: RunningEtcd | undefined,
   hosts: readonly PoolHost[],
@@ -210,6 +217,7 @@ function describeOwn(
   if (!own) return 'silent'
   if (cluster.isRecovered && own.generation < cluster.generation) return 'outdated'
   const { state, serves } = hosts.find(({ name }) => name === own.host)?.member ?? {}
+  if (!state && isRemovedAsDamaged(own, cluster)) return 'outdated'
   return state === 'voter' && serves ? 'serves' : 'answers'
 }
 

@@ -153,9 +153,15 @@ export function comparison(layout: Layout) {
     )
   }
 
+  /** The exception for an administrator's work that begins during a swap. It holds only if the agents say so. */
+  const isSwapPaused = (): boolean =>
+    isInSwap &&
+    isAnyAtWork(healed) &&
+    notesIn(healed).some(({ text }) => text.startsWith('healing is paused'))
+
   function whyWeaker(): string | undefined {
     if (!plain.leader || outage?.isInSwap || !isTolerable(healed)) return undefined
-    if (cannotSwapBack()) return undefined
+    if (cannotSwapBack() || isSwapPaused()) return undefined
     const isNew = (host: Host): boolean => !founders.has(host.data.id)
     const [without, own] = [weaknessOf(plain, () => false), weaknessOf(healed, isNew)]
     if (own.tolerance < without.tolerance) return 'tolerates fewer failures'

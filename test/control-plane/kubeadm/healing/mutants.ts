@@ -61,6 +61,13 @@ export const mutants: Record<string, Mutant> = {
     'restores',
     /spares.*for-all/,
   ),
+  'a member that was removed as damaged stops although it answers': without(
+    agent('pool'),
+    '!state && isRemovedAsDamaged(own, cluster)',
+    'false',
+    'leads restores',
+    /[bc] leads.*a restores[^;]*same-id/,
+  ),
   'a doubt pauses healing': without(
     core('pool'),
     'operatorsWorkIn(pool) ?? doubtIn(pool)',

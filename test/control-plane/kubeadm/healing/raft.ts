@@ -65,14 +65,31 @@ function startMembers(world: World): void {
   const isRemoved = (host: Host): boolean =>
     world.pool.some(
       (peer) =>
-        peer.isUp && peer.data.entry?.removed.includes(host.data.id) && dials(world, host, peer, 2380),
+        peer.isUp &&
+        peer.data.cluster === host.data.cluster &&
+        peer.data.entry?.removed.includes(host.data.id) &&
+        dials(world, host, peer, 2380),
     )
   for (const host of world.pool.filter((one) => one.isUp && isRemoved(one))) host.isUp = false
+  for (const host of world.pool.filter((one) => one.isUp && getsHeartbeatsOfOriginal(world, one)))
+    Object.assign(host, { isUp: false, panics: true })
   for (const host of world.pool.filter(({ isUp }) => !isUp)) {
     host.match = undefined
     host.isReady &&= host.isFrozen || host.isHanging
   }
 }
+
+/** A snapshot with the IDs of a member gets that member's heartbeats, which name an index beyond its log. */
+const getsHeartbeatsOfOriginal = (world: World, host: Host): boolean =>
+  host.work === 'restored' &&
+  world.pool.some(
+    (leader) =>
+      leader.isUp &&
+      leader.data.cluster !== host.data.cluster &&
+      leader.match?.has(host.data.id) &&
+      leader.data.entry.members.some(({ id }) => id === host.data.id) &&
+      dials(world, leader, host, 2380),
+  )
 
 /** An empty member asks its peers for the ID that belongs to its address. */
 function join(world: World, host: Host): Host['data'] {

@@ -28,8 +28,12 @@ interface Past {
   currentKeysMs: Map<Host, number>
   /** When an administrator's restore on each was last hidden from the agents. */
   hiddenMs: Map<Host, number>
+  /** When each voter, by its ID, last had no data. */
+  emptyMs: Map<string, number>
   /** Since when this leader has had a learner that does not run, although a spare could take its place. */
   waiting?: { leader: Host; learner: Host; sinceMs: number }
+  /** Healing has removed a member whose restored snapshot kept crashing. `sinceMs` is unset once its agent was hindered. */
+  freed?: { host: Host; sinceMs?: number }
   /** Healing has tried to remove a member, or a recovery has left places empty. */
   hasVacated: boolean
   /** A voter has forgotten writes that it had acknowledged. */
@@ -47,6 +51,7 @@ export function pastOf(world: World): Past {
       linkedMs: new Map(),
       currentKeysMs: new Map(),
       hiddenMs: new Map(),
+      emptyMs: new Map(),
       hasVacated: false,
     })
   return pasts.get(world)
@@ -57,7 +62,7 @@ const servingIn = (world: World): Host[] =>
 
 /** Call it after each round. */
 export function watchHosts(world: World): void {
-  const { soundMs, writableMs, linkedMs, unusableMs, currentKeysMs, hiddenMs } = pastOf(world)
+  const { soundMs, writableMs, linkedMs, unusableMs, currentKeysMs, hiddenMs, emptyMs } = pastOf(world)
   const serving = servingIn(world)
   for (const host of world.pool) {
     // A host that an administrator has replaced becomes a spare like any other.
@@ -67,6 +72,7 @@ export function watchHosts(world: World): void {
     if (serving.every((voter) => isFullyLinked(world, host, voter))) linkedMs.set(host, world.nowMs)
     if (isPrepared && runs(world, host) && host.isMounted)
       soundMs.set(host, Math.min(writableMs.get(host), linkedMs.get(host)))
+    if (!host.data && votes(world, host)) emptyMs.set(memberOn(world, host).id, world.nowMs)
     if (host.keys === world.keys) currentKeysMs.set(host, world.nowMs)
     const couldLead = (voter: Host): boolean =>
       voter !== host &&
@@ -84,10 +90,21 @@ export function watchHosts(world: World): void {
     if (host.work !== 'restored' || !host.isUp || !(host.isReady || canTell)) hiddenMs.set(host, world.nowMs)
   }
   watchLearner(world)
+  watchFreed(world)
 }
 
 const hasWorkingAgent = (world: World, host: Host): boolean =>
   runs(world, host) && !!host.agent && !host.agent.isStalled
+
+function watchFreed(world: World): void {
+  const { freed } = pastOf(world)
+  if (!freed) return
+  const { host } = freed
+  const isOthersWork = world.pool.some((one) => one.pause || (one.work && one !== host))
+  const canAct = world.leader && world.blocks.length === 0 && hasWorkingAgent(world, host) && !isOthersWork
+  if (!canAct || !serves(host) || host.work !== 'restored') freed.sinceMs = undefined
+  breaks(world, 'lets a snapshot serve as a second cluster', world.nowMs - freed.sinceMs > noticeMs)
+}
 
 /** With a learner that does not run, the cluster stays a voter short. */
 function watchLearner(world: World): void {
@@ -128,14 +145,20 @@ const breaks = (world: World, rule: string, is: unknown): void => void (is && wo
 
 /** @param isLate the agent has stalled since it decided, so only etcd's own checks protect the cluster */
 export function checkRemoval(world: World, via: Host, id: string, isLate: boolean): void {
-  const { soundMs, unusableMs, hiddenMs } = Object.assign(pastOf(world), { hasVacated: true })
+  const { soundMs, unusableMs, hiddenMs, emptyMs } = Object.assign(pastOf(world), { hasVacated: true })
   const member = votersOf(world.acknowledged).find((one) => one.id === id)
-  if (!member || isLate || via.data.cluster !== world.cluster) return
+  if (!member || via.data.cluster !== world.cluster) return
   const host = hostNamed(world, member.host)
+  if (host.work === 'restored' && host.data?.id === id && (host.panics || isLate))
+    pastOf(world).freed = { host, sinceMs: isLate ? undefined : world.nowMs }
+  if (isLate) return
   const isRecent = (atMs = Number.NEGATIVE_INFINITY): boolean => world.nowMs - atMs <= noticeMs
   breaks(world, "interferes with an administrator's work", !member.isStarted && isRecent(member.addedMs))
   const isUseless =
-    host.data?.id !== id || host.panics || servingIn(world).length >= world.layout.masters.length
+    host.data?.id !== id ||
+    host.panics ||
+    isRecent(emptyMs.get(id)) ||
+    servingIn(world).length >= world.layout.masters.length
   const successors = world.pool.filter((one) => isRecent(soundMs.get(one))).length
   // A host that has lost its data is its own successor.
   const returning = world.pool.filter(
@@ -202,7 +225,7 @@ export function checkOwnStep(world: World, host: Host, step: OwnStep): void {
   breaks(
     world,
     "interferes with an administrator's work",
-    (host.work === 'restored' && host.isUp) || isOut(world, host),
+    (host.work === 'restored' && host.isUp && pastOf(world).freed?.host !== host) || isOut(world, host),
   )
   breaks(
     world,
