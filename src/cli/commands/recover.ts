@@ -1,6 +1,5 @@
 import { resolve } from 'node:path'
 import type { DataSurvey } from '../../control-plane/control-plane.ts'
-import { nameOf } from '../../core/quorum/recovery.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { goneOption, keyOption } from '../options.ts'
@@ -90,14 +89,7 @@ function leftTable({ etcds }: DataSurvey): string {
       const isComparable = best.generation === copy.generation && best.attempt === copy.attempt
       const behind = isComparable ? `${best.index - copy.index} writes` : `generation ${copy.generation}`
       const isChosen = 'from' in decision && decision.from === copy
-      return [
-        isChosen ? '→' : '',
-        etcd,
-        copy.kind,
-        nameOf(copies, copy),
-        `${copy.term}/${copy.index}`,
-        behind,
-      ]
+      return [isChosen ? '→' : '', etcd, copy.kind, copy.where, `${copy.term}/${copy.index}`, behind]
     }),
   )
   const table = renderTable(['', 'etcd', 'copy', 'where', 'term/entry', 'missing'], rows)
