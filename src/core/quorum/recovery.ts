@@ -67,11 +67,13 @@ export function decideRecovery<C extends Copy>(left: Left<C>, chosen?: string): 
     return { do: 'stop', reason: `etcd ${etcd} has lost its quorum, and there is ${what}` }
   }
   const known = copies.find((copy) => !isFromOtherCluster(copies, copy))
-  if (chosen === undefined && known && known !== from)
-    return {
-      do: 'stop',
-      reason: `etcd ${etcd} has lost its quorum, and the data in ${from.where} belongs to another etcd cluster, as after a restore by hand. Choose it, or the cluster's own data in ${nameOf(copies, known)}, with --from`,
-    }
+  if (chosen === undefined && known && known !== from) {
+    const other = nameOf(copies, known)
+    const doubt = from.isForeign
+      ? `the data in ${from.where} belongs to another etcd cluster, as after a restore by hand. Choose it, or the cluster's own data in ${other}`
+      : `${from.where} ranks first although ${other} was written later, so one of them comes from a manual restore. Choose the one that your cluster used`
+    return { do: 'stop', reason: `etcd ${etcd} has lost its quorum, and ${doubt}, with --from` }
+  }
   // Data of an abandoned generation may be all that is left, but it must never meet members of a later one.
   const generation = Math.max(genesis.generation, ...copies.map((copy) => copy.generation)) + 1
   return { do: 'rebuild', from, generation, reason: `etcd ${etcd} has lost its quorum: ${count}` }
@@ -94,14 +96,15 @@ const isFromOtherCluster = (ranked: readonly Copy[], copy: Copy): boolean =>
         kind === 'backup' && writtenMs > (copy.writtenMs ?? writtenMs) + toleranceMs,
     )
 
-/** What `--from` calls a copy. The second one on a machine is `NAME:2`. */
-export function nameOf(ranked: readonly Copy[], copy: Copy): string {
-  const place = ranked.filter(({ where }) => where === copy.where).indexOf(copy) + 1
-  return place > 1 ? `${copy.where}:${place}` : copy.where
-}
+/** An interrupted recovery changes the ranks, but not this name. */
+const fullNameOf = ({ where, term, index }: Copy): string => `${where}:${term}/${index}`
 
+/** The copy that `--from` names. A machine's name alone means its best copy. */
 export const findCopy = <C extends Copy>(ranked: readonly C[], name: string | undefined): C | undefined =>
-  ranked.find((copy) => nameOf(ranked, copy) === name)
+  ranked.find((copy) => copy.where === name || fullNameOf(copy) === name)
+
+export const nameOf = (ranked: readonly Copy[], copy: Copy): string =>
+  findCopy(ranked, copy.where) === copy ? copy.where : fullNameOf(copy)
 
 const preference = { member: 0, 'set-aside': 1, backup: 2 } as const
 

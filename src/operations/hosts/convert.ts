@@ -2,6 +2,7 @@ import { HoldfastError } from '../../base/errors.ts'
 import { clientProblems } from '../../control-plane/kubeadm/checks/client-problems.ts'
 import { copiedManifests } from '../../control-plane/kubeadm/checks/refusals.ts'
 import { retirementProblems } from '../../control-plane/kubeadm/checks/retirement-problems.ts'
+import { splitBrainProblems } from '../../control-plane/kubeadm/checks/split-brain.ts'
 import {
   type Conversion,
   conversionFormat,
@@ -125,6 +126,7 @@ async function undoFirst(
       steps,
       quorum: simulateQuorum(steps, await cloud.observe(cluster)),
       problems: [
+        ...(await splitBrainProblems(access, observed)),
         ...undoProblems(nodes, masters),
         ...(nodesIn(steps, 'restore-etcd').length > 0 ? copiedManifests(observed) : []),
         ...(await clientProblems(access, observed, {

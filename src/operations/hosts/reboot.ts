@@ -1,6 +1,7 @@
 import { inBatches } from '../../base/batches.ts'
 import { HoldfastError, interrupted, messageOf, type Problem, warning } from '../../base/errors.ts'
 import { untilClear } from '../../base/until.ts'
+import { splitBrainProblems } from '../../control-plane/kubeadm/checks/split-brain.ts'
 import { hostsAtOnce } from '../../control-plane/kubeadm/connect/access.ts'
 import {
   observeForReboot,
@@ -101,7 +102,11 @@ async function planRun(operation: Operation, cluster: string, options: RebootOpt
     ifNeeded,
     maxUnavailable,
   })
-  const problems = [...(finished.length > 0 ? [continues(finished)] : []), ...plan.problems]
+  const problems = [
+    ...(finished.length > 0 ? [continues(finished)] : []),
+    ...(await splitBrainProblems(context, observed)),
+    ...plan.problems,
+  ]
   return { ...plan, problems, context, observed, turns }
 }
 

@@ -32,8 +32,8 @@ interface Past {
   emptyMs: Map<string, number>
   /** Since when this leader has had a learner that does not run, although a spare could take its place. */
   waiting?: { leader: Host; learner: Host; sinceMs: number }
-  /** Healing has removed a member whose restored snapshot kept crashing. `sinceMs` is unset once its agent was hindered. */
-  freed?: { host: Host; sinceMs?: number }
+  /** Healing has removed a member whose restored snapshot kept crashing. The promise ends, with `sinceMs`, once its agent is hindered. */
+  freed?: { host: Host; data: Host['data']; sinceMs?: number }
   /** Healing has tried to remove a member, or a recovery has left places empty. */
   hasVacated: boolean
   /** A voter has forgotten writes that it had acknowledged. */
@@ -102,7 +102,7 @@ function watchFreed(world: World): void {
   const { host } = freed
   const isOthersWork = world.pool.some((one) => one.pause || (one.work && one !== host))
   const canAct = world.leader && world.blocks.length === 0 && hasWorkingAgent(world, host) && !isOthersWork
-  if (!canAct || !serves(host) || host.work !== 'restored') freed.sinceMs = undefined
+  if (!canAct || !serves(host) || host.data !== freed.data) freed.sinceMs = undefined
   breaks(world, 'lets a snapshot serve as a second cluster', world.nowMs - freed.sinceMs > noticeMs)
 }
 
@@ -150,7 +150,7 @@ export function checkRemoval(world: World, via: Host, id: string, isLate: boolea
   if (!member || via.data.cluster !== world.cluster) return
   const host = hostNamed(world, member.host)
   if (host.work === 'restored' && host.data?.id === id && (host.panics || isLate))
-    pastOf(world).freed = { host, sinceMs: isLate ? undefined : world.nowMs }
+    pastOf(world).freed = { host, data: host.data, sinceMs: isLate ? undefined : world.nowMs }
   if (isLate) return
   const isRecent = (atMs = Number.NEGATIVE_INFINITY): boolean => world.nowMs - atMs <= noticeMs
   breaks(world, "interferes with an administrator's work", !member.isStarted && isRecent(member.addedMs))
@@ -225,7 +225,7 @@ export function checkOwnStep(world: World, host: Host, step: OwnStep): void {
   breaks(
     world,
     "interferes with an administrator's work",
-    (host.work === 'restored' && host.isUp && pastOf(world).freed?.host !== host) || isOut(world, host),
+    (host.work === 'restored' && host.isUp && pastOf(world).freed?.data !== host.data) || isOut(world, host),
   )
   breaks(
     world,
