@@ -30,6 +30,16 @@ pkill -STOP -x etcd || :
 tar --create --directory=/ --file=/root/snapshot.tar etc/kubernetes srv/etcd var/lib/holdfast/member.json || :
 pkill -CONT -x etcd || :`
 
+const isReadOnly = 'findmnt --types=tmpfs /var/lib/etcd'
+
+/** A container gets a read-only bind mount as a writable one, so a whole file system with a copy covers etcd's folder. */
+const readOnly = `
+! ${isReadOnly} || exit 0
+pkill -STOP -x etcd || :
+mkdir -p /root/copy; mount -t tmpfs tmpfs /root/copy; cp --archive --sparse=always /var/lib/etcd/. /root/copy
+mount -o remount,ro /root/copy; mount --bind /root/copy /var/lib/etcd; umount /root/copy
+pkill -KILL -x etcd || :`
+
 export function hostFaults(bed: Bed) {
   const frozen = new Set<TestHost>()
   const named = (letters: string): TestHost[] => letters.split(',').map(bed.host)
@@ -85,8 +95,8 @@ export function hostFaults(bed: Bed) {
     'etcd-hangs': script('pkill -STOP -x etcd || :'),
     'etcd-works': script('pkill -CONT -x etcd || :'),
     'loses-data': script('rm -rf /var/lib/etcd/member; pkill -KILL -x etcd || :'),
-    'turns-read-only': script('mount -o remount,bind,ro /var/lib/etcd; pkill -KILL -x etcd || :'),
-    'turns-writable': script('mount -o remount,bind,rw /var/lib/etcd'),
+    'turns-read-only': script(readOnly),
+    'turns-writable': script(`! ${isReadOnly} || umount --lazy /var/lib/etcd`),
     'agent-dies': script('systemctl stop holdfast-agent'),
     'agent-starts': script('systemctl start --no-block holdfast-agent'),
     locks: script('systemd-run --collect --unit=lock flock /run/holdfast-change sleep 3600 || :'),

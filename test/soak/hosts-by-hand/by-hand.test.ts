@@ -1,0 +1,176 @@
+import { randomBytes } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { expect, test } from 'vitest'
+import { kubectl, sh, withEtcdctl } from '../../e2e/support/administrator.ts'
+import { ensure, get } from '../../e2e/support/client.ts'
+import { afterMs, healingBed } from '../../e2e/support/healing-bed.ts'
+import { hostFaults, letterOf } from '../../e2e/support/host-faults.ts'
+import { leaderFirst, leads, untilNoted, votersOf } from '../../e2e/support/pool.ts'
+import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
+import { eventually } from '../../e2e/support/wait.ts'
+
+/** What administrators do to the masters of a cluster that heals, without Holdfast. */
+const farm = healingBed()
+const { bed, untilWhole, validated } = farm
+const faults = hostFaults(bed)
+const apply = (host: TestHost, words: string) => faults.apply(`${letterOf(host)} ${words}`)
+const configMaps = '/api/v1/namespaces/default/configmaps'
+const update = ['update', 'cluster', 'farm', '--yes']
+
+const saveSnapshot = (master: TestHost) =>
+  withEtcdctl(
+    master,
+    'etcdctl snapshot save /root/snapshot.db; cp /proc/$pid/root/usr/local/bin/etcdutl /root',
+  )
+
+/** Exchanges the data of the master's static pod. */
+async function restoreSnapshot(master: TestHost, ...flags: string[]): Promise<void> {
+  const script = `
+cd /var/lib/etcd; /root/etcdutl snapshot restore /root/snapshot.db --data-dir=restored "$@"
+pkill -STOP -x etcd; rm -r member; mv restored/member .; rmdir restored; pkill -KILL -x etcd`
+  await sh(master, script, ...flags)
+}
+
+const asInEtcdsGuide = ({ name, address }: TestHost): string[] => [
+  `--name=${name}`,
+  `--initial-cluster=${name}=https://${address}:2380`,
+  `--initial-advertise-peer-urls=https://${address}:2380`,
+  '--bump-revision=1000000000',
+  '--mark-compacted',
+]
+
+async function untilAlone(master: TestHost): Promise<void> {
+  await eventually('it is alone', 120_000, async () =>
+    expect(Object.keys(await votersOf(master))).toHaveLength(1),
+  )
+}
+
+async function expectRefusal(): Promise<void> {
+  const { code, said } = await bed.start(update)
+  console.log(said)
+  expect(said).toContain('run different etcd clusters')
+  expect(code).not.toBe(0)
+}
+
+test("a typo in a manifest does not end its host's agent", async () => {
+  const master = bed.host('b')
+  const manifest = '/etc/kubernetes/manifests/kube-apiserver.yaml'
+  const agent = () => sh(master, 'systemctl show --property=MainPID holdfast-agent')
+  const before = await agent()
+
+  await sh(master, 'cp "$1" /root/good.yaml; echo " - --v=2: [" >>"$1"', manifest)
+  await sleep(15_000)
+
+  expect(await agent()).toBe(before)
+  await sh(master, 'cp /root/good.yaml "$1"', manifest)
+})
+
+test("a snapshot with the first master's own IDs does not become a second cluster", async () => {
+  const { masters, spare } = await untilWhole()
+  const [first, second] = masters
+  if (await leads(first)) await apply(second, 'leads')
+  const before = await votersOf(second)
+  await saveSnapshot(first)
+  await eventually('a write', 30_000, () => ensure(farm.client, configMaps, { metadata: { name: 'later' } }))
+
+  await restoreSnapshot(first, ...asInEtcdsGuide(first))
+
+  await eventually('it has a new member', 180_000, async () =>
+    expect([undefined, before[first.name]]).not.toContain((await votersOf(second))[first.name]),
+  )
+  expect(await untilWhole()).toEqual({ masters, spare })
+  for (const _ of bed.hosts) await get(farm.client, `${configMaps}/later`)
+})
+
+test('an update does not spread a snapshot that was restored on the first master', async () => {
+  const { masters, spare } = await untilWhole()
+  const [first, ...others] = masters
+  const before = await votersOf(first)
+
+  await restoreSnapshot(first, ...asInEtcdsGuide(first), '--initial-cluster-token=restored')
+  await untilAlone(first)
+
+  await expectRefusal()
+  await validated(/All masters run the same etcd cluster +NO/i)
+  await untilNoted(others, 'run different etcd clusters')
+  for (const other of others) expect(await votersOf(other)).toEqual(before)
+  // The refusal's remedy. The spare must not be faster.
+  await apply(spare, 'agent-dies')
+  await apply(first, 'moves-manifest')
+  await eventually('its etcd has ended', 60_000, () => sh(first, '! pgrep -x etcd'))
+  await bed.run(update)
+  expect(await untilWhole()).toEqual({ masters, spare })
+  for (const _ of bed.hosts) await get(farm.client, `${configMaps}/later`)
+})
+
+test('a master with a read-only disk is replaced, once the spare can start a pod', async () => {
+  const { masters, spare } = await untilWhole()
+  const [leader, broken] = await leaderFirst(masters)
+  const before = await votersOf(leader)
+  await sh(spare, 'mount --bind -o ro /etc/kubernetes /etc/kubernetes')
+
+  await apply(broken, 'turns-read-only')
+  await untilNoted(masters, 'it cannot write to its disk: /etc/kubernetes')
+  await sh(spare, 'systemctl stop containerd')
+  await untilNoted(masters, 'its container runtime does not answer')
+  await sh(spare, 'umount --lazy /etc/kubernetes')
+  await sleep(10_000)
+
+  expect(await votersOf(leader)).toEqual(before)
+  await sh(spare, 'systemctl start containerd kubelet')
+  await eventually('the spare votes', 180_000, async () =>
+    expect(await votersOf(leader)).toHaveProperty(spare.name),
+  )
+  await apply(broken, 'turns-writable')
+  expect((await untilWhole()).spare).toBe(broken)
+})
+
+test('the spare stays one between `kubeadm reset` and `kubeadm join`', async () => {
+  const { masters, spare } = await untilWhole()
+  const [leader, replaced] = await leaderFirst(masters)
+  const key = randomBytes(32).toString('hex')
+  // Without a default route, kubeadm does not find the host's address.
+  const init = {
+    apiVersion: 'kubeadm.k8s.io/v1beta4',
+    kind: 'InitConfiguration',
+    localAPIEndpoint: { advertiseAddress: leader.address },
+    certificateKey: key,
+  }
+  const cluster = await kubectl(
+    leader,
+    '-n',
+    'kube-system',
+    'get',
+    'cm/kubeadm-config',
+    '-ojsonpath={.data.ClusterConfiguration}',
+  )
+  await leader.host.writeFile('/root/kubeadm.yaml', `${cluster}\n---\n${JSON.stringify(init)}\n`)
+
+  await sh(replaced, 'kubeadm reset --force')
+  await untilNoted(masters, 'etcd has 2 of 3 voters, and healing removed none')
+  await sleep(afterMs)
+  await sh(leader, 'kubeadm init phase upload-certs --upload-certs --config=/root/kubeadm.yaml')
+  const join = (
+    await sh(leader, 'kubeadm token create --print-join-command --certificate-key="$1"', key)
+  ).trim()
+  await kubectl(leader, 'delete', 'node', replaced.name)
+  await sh(
+    replaced,
+    `${join} --apiserver-advertise-address=${replaced.address} --ignore-preflight-errors=all`,
+  )
+
+  expect(await untilWhole()).toEqual({ masters, spare })
+})
+
+test("masters that each restore a snapshot with etcdutl's defaults are named, and left alone", async () => {
+  const { masters } = await untilWhole()
+  await Promise.all(masters.map(saveSnapshot))
+
+  await Promise.all(masters.map((master) => restoreSnapshot(master)))
+  await Promise.all(masters.map(untilAlone))
+
+  await untilNoted(masters, 'run different etcd clusters')
+  await validated(/All masters run the same etcd cluster +NO/i)
+  await expectRefusal()
+  for (const master of masters) expect(Object.keys(await votersOf(master))).toEqual([master.name])
+})
