@@ -159,9 +159,21 @@ export function comparison(layout: Layout) {
     isAnyAtWork(healed) &&
     notesIn(healed).some(({ text }) => text.startsWith('healing is paused'))
 
+  /** The exception for links that break during a swap: each other working voter has lost its link to one of the leader's followers. */
+  function isSwapCutOff(): boolean {
+    const followers = healed.pool.filter(
+      (host) => votes(healed, host) && serves(host) && host !== healed.leader,
+    )
+    return (
+      isInSwap &&
+      followers.every((one) => followers.some((other) => !isFullyLinked(healed, one, other))) &&
+      notesIn(healed).some(({ text }) => text.includes("cannot connect to etcd's ports"))
+    )
+  }
+
   function whyWeaker(): string | undefined {
     if (!plain.leader || outage?.isInSwap || !isTolerable(healed)) return undefined
-    if (cannotSwapBack() || isSwapPaused()) return undefined
+    if (cannotSwapBack() || isSwapPaused() || isSwapCutOff()) return undefined
     const isNew = (host: Host): boolean => !founders.has(host.data.id)
     const [without, own] = [weaknessOf(plain, () => false), weaknessOf(healed, isNew)]
     if (own.tolerance < without.tolerance) return 'tolerates fewer failures'

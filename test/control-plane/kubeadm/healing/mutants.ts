@@ -183,8 +183,8 @@ export const mutants: Record<string, Mutant> = {
     'dies has-other-keys loses-data',
   ),
   'leadership moves to a voter with better links': without(
-    core('decide'),
-    'situation.betterLeader.countedMs >= noticeMs',
+    core('watch'),
+    'theirs.length > own.length',
     'false',
     'is-cut-from',
     /a is-cut-from/,

@@ -7,7 +7,13 @@ import { faults, newWorld } from './world.ts'
 
 const folder = join(import.meta.dirname, 'testdata')
 const clock = (ms: number) => `${Math.floor(ms / 60_000)}:${String((ms / 1000) % 60).padStart(2, '0')}`
-const words = { off: 'switches off', on: 'switches on', taint: 'releases', untaint: 'restores' }
+const words = {
+  off: 'switches off',
+  on: 'switches on',
+  taint: 'releases',
+  untaint: 'restores',
+  warning: 'warns about',
+}
 
 const changes: typeof faults = {
   ...faults,

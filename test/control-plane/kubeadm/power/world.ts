@@ -45,7 +45,7 @@ export interface SimulatedHost {
 }
 
 export interface Happening {
-  what: 'off' | 'on' | 'proof' | 'taint' | 'untaint'
+  what: 'off' | 'on' | 'proof' | 'taint' | 'untaint' | 'warning'
   host: SimulatedHost
   by: string
 }
@@ -197,7 +197,9 @@ export function newWorld(masters: number, workers: number, onHappening: (happeni
         api: async () => apiFor(node),
         controls: async () => new Map(hosts.filter(({ hasControl }) => hasControl).map(controlOf) as never),
         kubeletAnswers: async ({ name }) => world.isUp(named(name)) && !named(name).lacksKubelet,
-        recordEvent: () => {},
+        recordEvent(reason, _, name) {
+          if (reason === 'EtcdNeedsOperator') onHappening({ what: 'warning', host: named(name), by: node })
+        },
         nowMs: () => world.nowMs,
       } as never,
     )
