@@ -278,6 +278,10 @@ test('although it is killed, the namespace returns with its owners, history, add
   const [deployment, widget] = [await get(`${apps}/deployments/web`), await get(`${widgets}/one`)]
   for (const { metadata } of await list(`${apps}/replicasets`))
     expect(metadata.ownerReferences).toMatchObject([{ uid: deployment.metadata.uid }])
+  expect(await list(`${apps}/controllerrevisions`)).toMatchObject([
+    { metadata: { ownerReferences: [{ uid: (await get(`${apps}/statefulsets/db`)).metadata.uid }] } },
+  ])
+  await get(`${core}/pods/db-0`)
   expect((await get(`${core}/configmaps/settings`)).metadata.ownerReferences).toMatchObject([
     { uid: widget.metadata.uid },
   ])

@@ -72,7 +72,10 @@ items:
     metadata: { name: db, namespace: shop }
     spec:
       selector: { matchLabels: { app: db } }
-      template: { metadata: { labels: { app: db } }, spec: { containers: [{ name: db, image: "db:1" }] } }
+      # Go and JavaScript write these signs and keys differently, and a ControllerRevision keeps them as bytes.
+      template:
+        metadata: { labels: { app: db }, annotations: { "9": a, "10": b } }
+        spec: { containers: [{ name: db, image: "db:1", args: ["init <in >out && serve"] }] }
       volumeClaimTemplates:
         - {
             metadata: { name: data },
