@@ -10,7 +10,7 @@ import { sh } from '../../e2e/support/administrator.ts'
 import { call, nodes, type Target, targetIn } from '../../e2e/support/client.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
 import { makeOlder, olderVersion } from '../../e2e/support/older-version.ts'
-import { agentKb, leaderFirst, untilMasters, votersOf } from '../../e2e/support/pool.ts'
+import { agentKb, leaderFirst, leads, untilMasters, votersOf } from '../../e2e/support/pool.ts'
 import { restartHost, type TestHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
@@ -65,17 +65,16 @@ test('a new cluster has its spare ready, and nothing is left to do', async () =>
   expect(await sh(spare, 'ls /etc/kubernetes/manifests; pgrep -x etcd || :')).toBe('')
 })
 
-test('a master that only the leader cannot reach stays', async () => {
+test('a master that only the leader cannot reach stays, and another one leads', async () => {
   const [leader, cut] = await leaderFirst(masters)
   const before = await votersOf(leader)
   const rule = `table ip cut { chain out { type filter hook output priority 0; ip daddr ${cut.address} tcp dport 2379 drop; }; }`
   await sh(leader, 'nft "$1"', rule)
 
   await sleep(afterMs + 15_000)
-  const status = await leader.host.readFile('/run/holdfast/agent.json')
   await sh(leader, 'nft delete table ip cut')
 
-  expect(status).toContain('its own agent says that it serves')
+  expect(await leads(leader)).toBe(false)
   expect(await votersOf(leader)).toEqual(before)
 })
 
