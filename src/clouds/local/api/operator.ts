@@ -12,7 +12,7 @@ import { type ApiHandler, notFound } from './server.ts'
 export const daemonProtocol = 5
 
 /** Raise this instead if only the process's behaviour changes. Commands of earlier releases can then still use it. */
-export const daemonRevision = 2
+export const daemonRevision = 3
 
 export interface DaemonStatus {
   pid: number
