@@ -34,7 +34,7 @@ const mainOf = (backups: Backup[]): string =>
 const backUp = async (): Promise<string> =>
   mainOf(await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName]))
 
-describe.each(['dd27bbd', '8892570d'] as const)('a cluster that %s created', (commit) => {
+describe.each(['dd27bbd', '8892570d', '64de1afc'] as const)('a cluster that %s created', (commit) => {
   let release: OldRelease
   /** From the kubeconfig that the old release wrote. */
   let target: Target
