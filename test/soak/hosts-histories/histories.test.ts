@@ -63,7 +63,7 @@ test('no master is removed for a spare that rejects connections, or whose disk i
   await untilNoted(masters, `cannot connect to etcd's ports on ${spare.name}`)
   await sleep(afterMs)
   await apply(spare, 'turns-read-only')
-  await untilNoted(masters, "it cannot write to etcd's disk")
+  await untilNoted(masters, 'it cannot write to its disk')
   await apply(spare, 'is-connected')
   await sleep(15_000)
 
