@@ -14,7 +14,7 @@ import { Infrastructure } from './stack/infrastructure.ts'
 declare const HOLDFAST_AGENT_SHA256: string
 
 const natNotice =
-  'Each zone has a NAT gateway, which incurs charges and has its own public address. If the deployed stack has only one, machines will reach the internet from new addresses. To share one NAT gateway, set natPerZone to false.'
+  'Each zone has a NAT gateway, which incurs charges and has its own public address. If the deployed stack has only one, machines will reach the internet from new addresses. Set natPerZone to true to accept this, or to false to share one NAT gateway.'
 
 /** Mirrors `mixedInstancesPolicy` in the cluster spec, because this package's types may reference only CDK types. */
 interface HoldfastMixedInstances {
@@ -230,7 +230,7 @@ export class HoldfastCluster extends Construct {
       )
     const { vpc, subnets, utilitySubnets, topology } = props
     if (!vpc && topology !== 'public' && props.zones.length > 1 && props.natPerZone === undefined)
-      Annotations.of(this).addInfo(natNotice)
+      Annotations.of(this).addWarningV2('holdfast:natPerZone', natNotice)
     const existing = vpc && {
       vpc,
       publicSubnets: (topology === 'public' ? subnets : utilitySubnets) ?? vpc.publicSubnets,

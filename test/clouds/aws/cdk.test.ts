@@ -11,17 +11,18 @@ vi.stubGlobal('HOLDFAST_AGENT_SHA256', 'a'.repeat(64))
 
 const zones = ['us-east-1a']
 
-function synthesize(more: (stack: Stack) => Partial<HoldfastClusterProps>) {
+function synthesize(more: (stack: Stack) => Partial<HoldfastClusterProps>, available = zones) {
   const outdir = mkdtempSync(join(tmpdir(), 'holdfast-test-cdk-'))
   onTestFinished(() => rmSync(outdir, { recursive: true }))
   const app = new App({ outdir, context: { '@aws-cdk/core:validateAgainstDefaultRules': false } })
   const stack = new Stack(app, 'Own', { env: { account: '123456789012', region: 'us-east-1' } })
-  stack.node.setContext('availability-zones:account=123456789012:region=us-east-1', zones)
+  stack.node.setContext('availability-zones:account=123456789012:region=us-east-1', available)
   new HoldfastCluster(stack, 'Cluster', { clusterName: 'try', state: 's3://state', zones, ...more(stack) })
   const { template, messages } = app.synth().getStackByName('Own')
   return {
     template,
     errors: messages.filter(({ level }) => level === 'error').map(({ entry }) => entry.data),
+    warnings: messages.filter(({ level }) => level === 'warning').map(({ entry }) => entry.data),
     stored: readFileSync(join(outdir, 'try.yaml'), 'utf8'),
   }
 }
@@ -71,4 +72,14 @@ test('a VPC in the Service CIDR needs another serviceCidr', () => {
     stored: expect.stringContaining('172.20.0.0/16'),
     errors: [],
   })
+})
+
+test('the only warning is about NAT gateways that the app did not ask for, and target groups stay as deployed', () => {
+  const three = ['us-east-1a', 'us-east-1b', 'us-east-1c']
+
+  const { warnings, template } = synthesize(() => ({ zones: three }), three)
+
+  expect(warnings).toEqual([expect.stringContaining('natPerZone')])
+  expect(JSON.stringify(template)).not.toContain('"TargetType"')
+  expect(synthesize(() => ({ zones: three, natPerZone: true }), three).warnings).toEqual([])
 })

@@ -1,8 +1,13 @@
 import type { AutoScalingGroup } from 'aws-cdk-lib/aws-autoscaling'
 import type { ISecurityGroup, ISubnet, IVpc } from 'aws-cdk-lib/aws-ec2'
-import { NetworkLoadBalancer, NetworkTargetGroup, Protocol } from 'aws-cdk-lib/aws-elasticloadbalancingv2'
+import {
+  NetworkLoadBalancer,
+  NetworkTargetGroup,
+  Protocol,
+  TargetType,
+} from 'aws-cdk-lib/aws-elasticloadbalancingv2'
 import { CfnRecordSet } from 'aws-cdk-lib/aws-route53'
-import { Duration, Tags } from 'aws-cdk-lib/core'
+import { type CfnResource, Duration, Tags } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
 import { ports } from '../../../base/constants.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
@@ -41,6 +46,7 @@ export class Endpoint {
     Tags.of(balancer).add('Name', `API of ${cluster}`)
     this.#targets = new NetworkTargetGroup(scope, `${id}Targets`, {
       vpc,
+      targetType: TargetType.INSTANCE,
       port: ports.apiserver,
       protocol: Protocol.TCP,
       // Otherwise a master could not reach itself through the load balancer.
@@ -56,6 +62,9 @@ export class Endpoint {
         unhealthyThresholdCount: 2,
       },
     })
+    // CDK requires a type. It is the default, and adding it to a deployed template could replace the target group.
+    const resource = this.#targets.node.defaultChild as CfnResource
+    resource.addPropertyDeletionOverride('TargetType')
     balancer.addListener(`${id}Listener`, { port, defaultTargetGroups: [this.#targets] })
     this.address = balancer.loadBalancerDnsName
   }
