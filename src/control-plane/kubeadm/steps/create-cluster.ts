@@ -27,7 +27,7 @@ import { etcdImageTag } from '../plan/upgrade.ts'
 import { driverOf, readRuntime } from '../preflight/runtime.ts'
 import { ownAddress } from '../preflight/system.ts'
 import { installAddons } from './install-addons.ts'
-import { pullImagesOn } from './pull-images.ts'
+import { pullImagesOn, pullWithEtcdFallback } from './pull-images.ts'
 import { startAgents } from './start-agents.ts'
 import { hostsNamed, type StepContext, workingMaster } from './step-context.ts'
 
@@ -105,7 +105,7 @@ export async function bootstrapCluster(context: StepContext, names: readonly str
   }
   const address = await ownAddress(host, first.address)
   const imageTag = etcdImageTag(spec.kubernetesVersion)
-  const configuration = {
+  const preferred = {
     apiVersion: 'kubeadm.k8s.io/v1beta4',
     kind: 'ClusterConfiguration',
     clusterName: metadata.name,
@@ -131,7 +131,9 @@ export async function bootstrapCluster(context: StepContext, names: readonly str
     scheduler: hardened.scheduler,
   } satisfies ClusterConfiguration
   // A restored master runs the images in its old manifests.
-  if (!former) await pullAllImages(context, configuration)
+  const configuration = former
+    ? preferred
+    : await pullWithEtcdFallback(context, preferred, (one) => pullAllImages(context, one))
   await context.agents.run(host, 'name-endpoint', { name: endpoint.name, address: '127.0.0.1' })
   const documents = [
     {

@@ -1,5 +1,7 @@
+import { succeeds } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import type { ClusterConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
+import { hasOwnBinaries } from '../observe/installation.ts'
 import type { StepContext } from './step-context.ts'
 
 /** Pre-pulls the images for kubeadm's pods, so that a registry outage cannot stop a change halfway. */
@@ -16,4 +18,30 @@ export async function pullImagesOn(
     identity: { name, address, port: cluster.spec.api.port },
     ...(isMaster ? {} : { images: [`${imageRepository}/kube-proxy:${kubernetesVersion}`] }),
   })
+}
+
+/**
+ * Holdfast prefers a newer etcd patch release than kubeadm's, but a registry or an offline host may have only what
+ * `kubeadm config images list` prints. No member may run the preferred minor version yet, or this would downgrade it.
+ * @returns the configuration whose images were pulled
+ */
+export async function pullWithEtcdFallback(
+  { masters, progress }: Pick<StepContext, 'masters' | 'progress'>,
+  preferred: ClusterConfiguration,
+  pull: (configuration: ClusterConfiguration) => Promise<void>,
+): Promise<ClusterConfiguration> {
+  const { imageTag, ...local } = preferred.etcd?.local ?? {}
+  try {
+    await pull(preferred)
+    return preferred
+  } catch (error) {
+    // Masters and spares whose binaries Holdfast installed have only the preferred image.
+    if (!imageTag || (await Promise.all(masters.map(hasOwnBinaries))).includes(true)) throw error
+  }
+  const fallback = { ...preferred, etcd: { ...preferred.etcd, local } }
+  await pull(fallback)
+  // The first failure may have been temporary.
+  if (await succeeds(pull(preferred))) return preferred
+  progress(`cannot pull etcd ${imageTag}, so using kubeadm's etcd version`)
+  return fallback
 }

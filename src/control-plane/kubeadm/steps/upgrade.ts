@@ -28,7 +28,7 @@ import { drain, uncordonHosts } from './drain.ts'
 import { writeConfiguration } from './endpoint.ts'
 import { installAddons } from './install-addons.ts'
 import { forgetsReadiness, keepingPodsReady } from './kubelet.ts'
-import { pullImagesOn } from './pull-images.ts'
+import { pullImagesOn, pullWithEtcdFallback } from './pull-images.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext, untilReady } from './step-context.ts'
 
 const upgradeTimeoutMs = 15 * 60_000
@@ -52,15 +52,19 @@ async function upgradeNode(
 ): Promise<void> {
   const { node, host } = one
   const version = context.cluster.spec.kubernetesVersion
-  const configuration = withEtcdImage(observed, version)
   const isFirst = isMaster(node) && observed.version !== version
   const addons = await readAddons(await context.api())
-  const upgraded = { ...configuration, kubernetesVersion: `v${version}` }
-  const prepare = (other: ConnectedNode): Promise<void> =>
-    prepareNode(context, observed, other, upgraded, !!addons['kube-proxy'])
+  const kubernetesVersion = `v${version}`
   // Everything that may fail on any node runs before the first change.
   const prepared = isFirst ? observed.nodes.filter(({ unreachable }) => !unreachable) : [node]
-  for (const other of prepared) await prepare(connected(context, other))
+  const prepare = async (next: ClusterConfiguration): Promise<void> => {
+    for (const other of prepared.map((each) => connected(context, each)))
+      await prepareNode(context, observed, other, { ...next, kubernetesVersion }, !!addons['kube-proxy'])
+  }
+  let configuration = withEtcdImage(observed, version)
+  if (etcdMinor(configuration) === etcdMinor(observed.configuration)) await prepare(configuration)
+  else configuration = await pullWithEtcdFallback(context, configuration, prepare)
+  const upgraded = { ...configuration, kubernetesVersion }
 
   const installation = await readInstallation(host)
   await host.writeFile(patchFile, JSON.stringify(keepingPatch(installation.config ?? {})))
@@ -89,6 +93,8 @@ async function upgradeNode(
   await uncordonHosts(context, [node.name])
   await host.run(['rm', '-rf', inKubernetes(upgradeFolder)])
 }
+
+const etcdMinor = ({ etcd }: ClusterConfiguration): string => minorOf(etcd?.local?.imageTag ?? '')
 
 const mastersHave = async (context: StepContext, version: string): Promise<boolean> =>
   (await context.observe()).nodes

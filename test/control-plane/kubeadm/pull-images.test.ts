@@ -1,0 +1,27 @@
+import { expect, test } from 'vitest'
+import { pullWithEtcdFallback } from '../../../src/control-plane/kubeadm/steps/pull-images.ts'
+import { configurationWith } from './seen.ts'
+
+const local = { dataDir: '/data', imageTag: '3.7.4-0' }
+
+/** @param has the registry's etcd tags. `default` is kubeadm's. */
+async function chosen(has: string[], { outages = 0, ownKubeadm = '' } = {}) {
+  const masters = ['', ownKubeadm].map((stdout) => ({ run: async () => ({ stdout }) }))
+  const pull = async ({ etcd }) => {
+    const { imageTag = 'default' } = etcd.local
+    if (outages-- > 0 || !has.includes(imageTag)) throw new Error(`cannot pull ${imageTag}`)
+  }
+  const preferred = configurationWith({ etcd: { local } })
+  return (await pullWithEtcdFallback({ masters, progress() {} } as never, preferred, pull)).etcd?.local
+}
+
+test("kubeadm's etcd image is used only if the preferred one stays unavailable", async () => {
+  expect(await chosen(['3.7.4-0'])).toEqual(local)
+  expect(await chosen(['3.7.4-0', 'default'], { outages: 1 })).toEqual(local)
+  expect(await chosen(['default'])).toEqual({ dataDir: '/data' })
+})
+
+test('there is no fallback to an image that a master cannot get', async () => {
+  await expect(chosen([])).rejects.toThrow('cannot pull')
+  await expect(chosen(['default'], { ownKubeadm: '/opt/holdfast/bin/kubeadm' })).rejects.toThrow('3.7.4-0')
+})
