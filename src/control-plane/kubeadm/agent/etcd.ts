@@ -1,10 +1,10 @@
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, readFileSync, statSync } from 'node:fs'
 import { copyFile, rename } from 'node:fs/promises'
 import { command, ctr, etcdToolsFolder } from '../../../agent/command.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/client-pki.ts'
 import { readIfThere, writeDurably } from '../../../agent/files.ts'
 import { messageOf } from '../../../base/errors.ts'
-import { freeBytes, makeFolder } from '../../../base/system/files.ts'
+import { freeBytes, makeFolder, syncPath } from '../../../base/system/files.ts'
 import { type EtcdClient, etcdClient } from '../../../kube/etcd/client.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { flagIn, imageIn } from '../../../kube/kubeadm/static-pod.ts'
@@ -42,8 +42,10 @@ const imageFile = `${etcdToolsFolder}/image`
 export async function copyEtcdTools(): Promise<void> {
   const image = imageIn(keptManifests(), 'etcd')
   const copied = await readIfThere(imageFile)
-  if (copied === image && existsSync(`${etcdToolsFolder}/etcdctl`)) return
   const pid = processOf('etcd')
+  // During an upgrade, the old member runs on for a moment after its manifest has changed.
+  const isStale = pid !== undefined && sizeOf(inImage(pid, 'etcd')) !== sizeOf(`${etcdToolsFolder}/etcd`)
+  if (copied === image && !isStale && existsSync(`${etcdToolsFolder}/etcdctl`)) return
   try {
     await (pid === undefined ? withContainer(image, copyFrom) : copyFrom(pid))
     await writeDurably(imageFile, image)
@@ -53,16 +55,24 @@ export async function copyEtcdTools(): Promise<void> {
   }
 }
 
+/** Only containerd can provide the binaries once the member has stopped, so every master copies them early. */
+export async function keepEtcdTools(): Promise<void> {
+  if (processOf('etcd') !== undefined) await copyEtcdTools()
+}
+
+const inImage = (pid: number, name: string): string => `/proc/${pid}/root/usr/local/bin/${name}`
+const sizeOf = (path: string): number | undefined => statSync(path, { throwIfNoEntry: false })?.size
+
 async function copyFrom(pid: number): Promise<void> {
-  const path = (name: string): string => `/proc/${pid}/root/usr/local/bin/${name}`
   const place = async (from: string, name: string): Promise<void> => {
     const draft = `${etcdToolsFolder}/.${name}.${process.pid}`
-    await copyFile(path(from), draft)
+    await copyFile(inImage(pid, from), draft)
+    await syncPath(draft)
     await rename(draft, `${etcdToolsFolder}/${name}`)
   }
   makeFolder(etcdToolsFolder)
   for (const name of ['etcd', 'etcdctl']) await place(name, name)
-  if (existsSync(path('etcdutl'))) await place('etcdutl', 'etcdutl')
+  if (existsSync(inImage(pid, 'etcdutl'))) await place('etcdutl', 'etcdutl')
   // The Kubernetes etcd 3.5 images have no etcdutl, but their etcdctl has the same commands.
   else if ((await command('etcd', ['--version'])).includes('Version: 3.5.')) await place('etcdctl', 'etcdutl')
 }

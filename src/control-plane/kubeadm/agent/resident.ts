@@ -43,7 +43,7 @@ import { type CatchUp, catchUpAlone, catchUpPart, specFollower } from './catch-u
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { stopPublisher } from './components.ts'
 import { keepEndpointName } from './endpoint.ts'
-import { ownKeys, ownMember, ownUrl } from './etcd.ts'
+import { keepEtcdTools, ownKeys, ownMember, ownUrl } from './etcd.ts'
 import { powerKeeper } from './fencing.ts'
 import { powerUndoer } from './fencing-undo.ts'
 import { ownSettings } from './files.ts'
@@ -110,6 +110,7 @@ export async function runResident(): Promise<void> {
     })
     void sleep(minuteMs).then(() => loop('backups', minuteMs, () => backUpIfDue(cluster, pool?.healer)))
     void sleep(minuteMs).then(() => loop('space of etcd', minuteMs, spaceKeeper()))
+    loop('etcd tools', minuteMs, keepEtcdTools)
     loop('apiserver', probeEveryMs, livenessKeeper())
     loop('CoreDNS and kube-proxy', 10_000, installedKeeper(ownApi(inKubernetes('admin.conf')), isLeader))
     loop('trial', smokeTestTickMs, leaderSmokeTest(cluster))
