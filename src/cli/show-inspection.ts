@@ -1,11 +1,9 @@
 import { exitCodes } from '../base/error-codes.ts'
+import { printable } from '../base/printable.ts'
 import type { Inspection } from '../features/inspect/report.ts'
 import { detailsOf, marks, summaryOf, verdictWords } from '../features/inspect/words.ts'
 import type { Colours } from './colours.ts'
 import { asText } from './print.ts'
-
-/** Flags, hostnames and error messages come from the cluster, and must not inject terminal escapes. */
-const printable = (text: string): string => text.replaceAll(/[\p{Cc}\p{Cf}]+/gu, ' ')
 
 export function inspectionText(inspection: Inspection, { bold, dim, red, green, yellow }: Colours): string {
   const tones = {

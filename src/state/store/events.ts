@@ -1,4 +1,5 @@
 import { isTooNew, structFormat } from '../../base/format.ts'
+import { printable } from '../../base/printable.ts'
 import { isObject, listOf } from '../../base/shape.ts'
 import { keys } from './keys.ts'
 import type { StateStore } from './store.ts'
@@ -28,7 +29,7 @@ export const goneMachinesKept = 30
 
 /** One line of limited length, without control characters. */
 export function asMessage(text: string): string {
-  const line = text.replaceAll(/[\p{Cc}\p{Cf}]+/gu, ' ').trim()
+  const line = printable(text).trim()
   return line.length > maxMessageLength ? `${line.slice(0, maxMessageLength - 1).toWellFormed()}…` : line
 }
 

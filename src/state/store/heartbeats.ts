@@ -1,4 +1,5 @@
 import { type Format, isTooNew, jsonFormat } from '../../base/format.ts'
+import { printable } from '../../base/printable.ts'
 import { isObject, ShapeError, string } from '../../base/shape.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { keys } from './keys.ts'
@@ -100,8 +101,6 @@ export const heartbeatFormat: Format<Heartbeat> = jsonFormat((value): Heartbeat 
     waiting: Object.fromEntries(reasons.map(([part, why]) => [printable(part), printable(String(why))])),
   }
 })
-
-const printable = (text: string): string => text.replaceAll(/\p{Cc}+/gu, ' ')
 
 /** What a machine is waiting for and when it reported that, in one line; undefined if it is not waiting. */
 export function describeWaiting(heartbeat: Heartbeat | undefined, nowMs: number): string | undefined {

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { sha256Of } from '../../../base/digest.ts'
+import { printable } from '../../../base/printable.ts'
 import { referenceKey, referencesIn } from '../../../spec/settings/references.ts'
 import type { ClusterSpec, Declaration } from '../../../spec/types.ts'
 import { writeCluster } from '../../../spec/write.ts'
@@ -13,7 +14,7 @@ import type { StateStore } from '../../../state/store/store.ts'
 import { type Revision, readSpecCache, type SpecCache, type SpecContent } from '../host/revision.ts'
 import { clusterIn } from '../host/settings.ts'
 import { withOwnLogins } from './decide.ts'
-import { backupKeyPath, printable, specChanges } from './fields.ts'
+import { backupKeyPath, specChanges } from './fields.ts'
 
 /** Converts between a revision and the records in a workstation's state store. */
 

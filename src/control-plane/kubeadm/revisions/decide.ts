@@ -1,17 +1,11 @@
 import { error, HoldfastError, InvalidInputError } from '../../../base/errors.ts'
+import { printable } from '../../../base/printable.ts'
 import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
 import { specFile } from '../host/paths.ts'
 import { type Revision, type SpecCache, writeRevision } from '../host/revision.ts'
 import { clusterIn } from '../host/settings.ts'
 import type { HostCopy } from './copies.ts'
-import {
-  describeChange,
-  type FieldChange,
-  loginFields,
-  printable,
-  specChanges,
-  withoutLogin,
-} from './fields.ts'
+import { describeChange, type FieldChange, loginFields, specChanges, withoutLogin } from './fields.ts'
 
 /** Decides which copy of the spec is the cluster's, and what becomes of a workstation's own. Pure. */
 

@@ -1,4 +1,5 @@
 import { sha256Of } from '../../../base/digest.ts'
+import { printable } from '../../../base/printable.ts'
 import { isObject } from '../../../base/shape.ts'
 import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
 import type { SpecContent } from '../host/revision.ts'
@@ -90,6 +91,3 @@ export function describeChange(
   const what = isHidden ? verb : `${from ?? 'unset'} -> ${to ?? 'unset'}`
   return printable(`${path}: ${what}${authors[path] ? ` (last changed by ${authors[path]})` : ''}`)
 }
-
-/** Text from a host must not control the operator's terminal. */
-export const printable = (text: string): string => text.replace(/\p{Cc}/gu, '?')
