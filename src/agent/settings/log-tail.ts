@@ -4,7 +4,6 @@ import { command } from '../command.ts'
 
 /** Finds the log message that explains why a component or a service exited. */
 
-const podLogs = '/var/log/pods'
 const tailBytes = 64 * 1024
 const maxMessageLength = 500
 
@@ -33,7 +32,7 @@ export interface Runs {
  * Undefined if it has never started. kubelet names each log by the number of restarts before it.
  * @param sinceMs ignores pods that have logged nothing since. Garbage collection can make an old one look the newest.
  */
-export async function runsOf(pod: string, sinceMs = 0): Promise<Runs | undefined> {
+export async function runsOf(pod: string, sinceMs = 0, podLogs = '/var/log/pods'): Promise<Runs | undefined> {
   // Only static pods have a UID without dashes.
   const isOwn = (name: string): boolean => name.startsWith(`kube-system_${pod}-`) && /_[0-9a-f]+$/.test(name)
   const names = (await readdir(podLogs).catch(() => [])).filter(isOwn)
