@@ -1,6 +1,7 @@
 import { chmod, mkdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { MachineAssets } from '../../../src/assets/machine-assets.ts'
+import { localHost } from '../../../src/base/exec/local.ts'
 import { hostHasSystemd, spawnDetached } from '../../../src/base/exec/process.ts'
 import type { Home } from '../../../src/base/system/home.ts'
 import { bootScript, bootUnit } from '../../../src/clouds/local/machine/boot.ts'
@@ -40,6 +41,13 @@ const holdfastFiles = [
   'usr/local/bin',
   'usr/local/sbin',
 ]
+
+/** The root masks HAProxy, and Debian's packages enable their units. */
+const unfriendlyLinks = [
+  'haproxy',
+  'dbus-org.fedoraproject.FirewallD1',
+  ...['firewalld', 'haproxy', 'keepalived'].map((name) => `multi-user.target.wants/${name}`),
+].map((name) => `etc/systemd/system/${name}.service`)
 
 const bootFile = '/usr/local/lib/host-boot.sh'
 /** Run at each boot if it is there. */
@@ -152,6 +160,9 @@ export async function makePlainDisk(
     await mkdir(dirname(join(upper, path)), { recursive: true, mode: 0o755 })
     await symlink(target, join(upper, path))
   }
+  // This device is overlayfs's whiteout.
+  if (kind === 'unfriendly')
+    for (const path of unfriendlyLinks) await localHost().run(['mknod', join(upper, path), 'c', '0', '0'])
 }
 
 /** Boots a host on its own disk. Static pods stay on it, unlike on Holdfast's machines. */

@@ -6,8 +6,9 @@ import type { Report } from '../../../src/base/events.ts'
 /**
  * A `plain` host has Holdfast's own build of containerd and Kubernetes, and a `fencing` one also has Debian's fence agents.
  * A `packaged` one has Debian's containerd, and no Kubernetes yet.
+ * An `unfriendly` one is plain, and also has Debian's firewalld, HAProxy and keepalived, all disabled.
  */
-export type HostKind = 'plain' | 'fencing' | 'packaged'
+export type HostKind = 'plain' | 'fencing' | 'packaged' | 'unfriendly'
 
 const packages = [...machinePackages, 'openssh-server', 'sudo']
 
@@ -17,6 +18,12 @@ const recipes = {
     ...packages,
     'fence-agents',
     'ipmitool',
+  ]),
+  unfriendly: debianRootRecipe('unfriendly-host-root', 'Root of test hosts with firewalld', [
+    ...packages,
+    'firewalld',
+    'haproxy',
+    'keepalived',
   ]),
   packaged: debianRootRecipe('packaged-host-root', 'Root of test hosts with packages', [
     ...packages,
