@@ -18,7 +18,6 @@ const good: Examination = {
   processors: 4,
   memoryMib: 8_000,
   hasSwap: false,
-  missingTools: [],
   installed: ['1.37.1', '1.37.1'],
   ports: [22],
   routes: ['192.0.2.0/24'],
@@ -35,7 +34,7 @@ const good: Examination = {
 
 const cases: [string, Partial<Examination>, RegExp | undefined][] = [
   ['a good host', {}, undefined],
-  ['a missing program', { missingTools: ['nft', 'ss'] }, /^error a is missing nft, ss/],
+
   ['an older kubelet', { installed: ['1.37.3', '1.36.3'] }, /^error a has kubeadm and kubelet 1\.36\.3/],
   ['an older kubelet in a cluster', { isNew: false, willBeMaster: false, installed: ['1.36.3'] }, undefined],
   [
@@ -92,7 +91,7 @@ test.each(cases)('%s', (_, change, expected) => {
 })
 
 test('all problems of all hosts are reported together', () => {
-  const bad = { ...good, hasSwap: true, missingTools: ['nft'] }
+  const bad = { ...good, hasSwap: true, clockMs: 60_000 }
 
   expect(hostProblems([bad, { ...bad, name: 'b' }], spec)).toHaveLength(4)
 })

@@ -3,7 +3,7 @@ import { bridgeFilter } from '../../../src/control-plane/kubeadm/checks/observed
 import { phasesToSkip } from '../../../src/control-plane/kubeadm/preflight/addon-drift.ts'
 import { dropsPods } from '../../../src/control-plane/kubeadm/preflight/forwarding.ts'
 import { preflightProblems } from '../../../src/control-plane/kubeadm/preflight/kubeadm.ts'
-import { bootstrapProblems, selinuxProblems } from '../../../src/control-plane/kubeadm/preflight/new-hosts.ts'
+import { bootstrapProblems } from '../../../src/control-plane/kubeadm/preflight/new-hosts.ts'
 import {
   driverOf,
   parseRuntime,
@@ -175,31 +175,6 @@ test.each([
   ['ufw with a route for all', '-P FORWARD DROP\n-A ufw-user-forward -j ACCEPT', false],
 ])('forwarding with %s', (_, rules, drops) => {
   expect(dropsPods(rules, '10.244.0.0/16')).toBe(drops)
-})
-
-test('SELinux is refused on every host that gets its first load balancer', () => {
-  const enforcing = { enforcesSelinux: true }
-  const { facts } = seenWith({
-    facts: { a: enforcing, b: enforcing, c: { balancer: 'it runs' } },
-  })
-  const hosts = [...'abcd'].map((name) => ({ name, role: name === 'a' ? 'master' : 'node' }))
-  const refused = (balancer?: object) =>
-    selinuxProblems({ spec: { hosts, balancer } } as never, facts, [...'abcd']).map(
-      ({ severity, path }) => `${severity} ${path}`,
-    )
-
-  expect(refused()).toEqual(['error a', 'error b'])
-  expect(refused({ kind: 'vip', address: '10.0.0.9' })).toEqual(['error a'])
-})
-
-test('SELinux is only a warning if a load balancer runs with it on another host', () => {
-  const enforcing = { enforcesSelinux: true }
-  const { facts } = seenWith({ facts: { a: { ...enforcing, balancer: 'it runs' }, b: enforcing } })
-  const hosts = [...'ab'].map((name) => ({ name, role: 'node' }))
-
-  expect(selinuxProblems({ spec: { hosts } } as never, facts, [...'ab'])).toMatchObject([
-    { severity: 'warning', path: 'b' },
-  ])
 })
 
 test('`validate` fails where the built-in network is missing bridge filtering', () => {

@@ -1,12 +1,12 @@
 import { existsSync } from 'node:fs'
 import { command } from '../../../agent/command.ts'
+import { print } from '../../../agent/program.ts'
 import { agentFiles } from '../../../agent/tasks/protocol.ts'
 import { closeDeadSessionsAt } from '../../../kube/balancer/dead-sessions.ts'
 import { queryHaproxy, setServer, slotStates } from '../../../kube/balancer/haproxy-admin.ts'
-import { balancerConfig, balancerUnit } from '../host/paths.ts'
+import { balancerConfig, balancerUnit, redirect } from '../host/paths.ts'
 
 /** The admin socket of this host's load balancer. */
-
 async function adminSocket(): Promise<string> {
   const pid = await command('systemctl', ['show', '--value', '--property=MainPID', balancerUnit])
   // The unit has a private /run.
@@ -23,6 +23,19 @@ export function sessionKeeper(): () => Promise<void> {
     if (!existsSync(socket)) socket = await adminSocket()
     if (existsSync(socket)) await closeDeadSessionsAt(socket)
   }
+}
+
+/** A redirect to a stopped load balancer would cut this host off from its apiserver. */
+const restoreScript = `
+command -v nft >/dev/null || exit 0
+nft list table ip ${redirect.table} 2>/dev/null | grep -q redirect && exit
+systemctl is-active --quiet ${balancerUnit} && [ -e ${redirect.script} ] || exit 0
+sh ${redirect.script} && echo restored`
+
+/** Reloading a firewall often flushes all of nftables. */
+export async function keepRedirect(): Promise<void> {
+  if (existsSync(redirect.script) && (await command('sh', ['-c', restoreScript])))
+    print('restored the redirect to the load balancer')
 }
 
 const limitUnit = 'holdfast-drain-limit'

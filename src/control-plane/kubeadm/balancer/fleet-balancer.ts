@@ -14,7 +14,7 @@ import {
   probes,
   provideRoot,
   type RootedService,
-  removeUnits,
+  removeServices,
   startService,
 } from './rooted-service.ts'
 
@@ -138,10 +138,15 @@ export async function startFleetBalancer(
   frontend: FleetVip,
 ): Promise<void> {
   const wanted = configsOf(observed, frontend)
-  await provideRoot(host, haproxy.folder, () => software.haproxy(host), probes.haproxy)
-  await provideRoot(host, keepalived.folder, () => software.gateway(host), probes.gateway)
+  const haproxyRoot = await provideRoot(host, haproxy.folder, () => software.haproxy(host), probes.haproxy)
+  const keepalivedRoot = await provideRoot(
+    host,
+    keepalived.folder,
+    () => software.gateway(host),
+    probes.gateway,
+  )
   await host.writeFile(files.haproxy, wanted.haproxy, { mode: 0o644 })
-  await startService(host, haproxy)
+  await startService(host, { ...haproxy, folder: haproxyRoot })
   const listens = async (): Promise<boolean> =>
     !closedPort(await observeFleetBalancerHost(host, frontend.address), frontend)
   if (!(await until(listens, { timeoutMs: 10_000, everyMs: 500 })))
@@ -156,10 +161,9 @@ export async function startFleetBalancer(
   if (observed.keepalived === wanted.keepalived) return
   await host.writeFile(`${keepalived.folder}${check}`, checkScript(healthPort), { mode: 0o755 })
   await host.writeFile(files.keepalived, wanted.keepalived, { mode: 0o644 })
-  await startService(host, keepalived)
+  await startService(host, { ...keepalived, folder: keepalivedRoot })
   await host.writeFile(loaded(files.keepalived), wanted.keepalived)
 }
 
 /** keepalived stops first, so that another host takes over the VIP immediately. */
-export const stopFleetBalancer = (host: Host): Promise<void> =>
-  removeUnits(host, { remove: fleetBalancerUnits, files: [haproxy.folder, keepalived.folder] })
+export const stopFleetBalancer = (host: Host): Promise<void> => removeServices(host, keepalived, haproxy)

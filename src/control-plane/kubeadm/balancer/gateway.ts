@@ -8,7 +8,7 @@ import {
   keepalivedCommand,
   probes,
   provideRoot,
-  removeUnits,
+  removeServices,
   startService,
 } from './rooted-service.ts'
 
@@ -28,7 +28,7 @@ export async function startGateway(
   { kind, address, masters }: Gateway,
   { own, port }: { own: string; port: number },
 ): Promise<void> {
-  await provideRoot(host, folder, archive, probes.gateway)
+  const root = await provideRoot(host, folder, archive, probes.gateway)
   const ask = `ip -o -4 address | awk -v own="$1" 'index($4, own "/") == 1 { print "device", $2 }'`
   const { stdout } = await host.run(['sh', '-c', ask, 'sh', own])
   const device = /^device (\S+)$/m.exec(stdout)?.[1] ?? ''
@@ -39,12 +39,11 @@ export async function startGateway(
   await host.writeFile(`${folder}${check}`, checkScript(healthPort), { mode: 0o755 })
   await host.writeFile(gatewayConfig, config, { mode: 0o644 })
   const description = 'Way to the Kubernetes API for other hosts'
-  await startService(host, { unit, description, folder, command: programs[kind], reloadsOn: 'HUP' })
+  await startService(host, { unit, description, folder: root, command: programs[kind], reloadsOn: 'HUP' })
 }
 
 /** Another master takes over the VIP immediately. */
-export const stopGateway = (host: Host): Promise<void> =>
-  removeUnits(host, { remove: [unit], files: [folder] })
+export const stopGateway = (host: Host): Promise<void> => removeServices(host, { unit, folder })
 
 /** Parses a configuration written by `startGateway`. */
 export function gatewayIn(config = ''): Gateway | undefined {

@@ -1,5 +1,7 @@
+import { basename } from 'node:path'
 import type { Host } from '../../../base/exec/host.ts'
-import { unitFile } from '../host/paths.ts'
+import { programsFolder, unitFile } from '../host/paths.ts'
+import { relabeling, unpack } from '../host/unpack.ts'
 
 /** A service that runs in its own chroot, because hosts may not have it installed. */
 export interface RootedService {
@@ -50,16 +52,47 @@ export async function startService(host: Host, service: RootedService): Promise<
   await host.run(['sh', '-c', startScript, 'sh', service.unit, change, service.reloadsOn])
 }
 
-/** Unpacks the chroot unless `probe` succeeds in it, so a copy whose binaries do not run is also replaced. */
+const rootOf = (folder: string): string => `${programsFolder}/${basename(folder)}`
+
+/** SELinux may not let systemd create the mount points. The link comes last, so it implies a complete chroot. */
+const linkScript = `${relabeling}
+set -e
+cd "$1"
+mkdir -p -m 755 dev proc root sys tmp var
+relabel -R "$1"
+sync -f .
+rm -rf "$2"
+ln -s "$1" "$2"`
+
+/**
+ * Unpacks the chroot unless `probe` succeeds in it, so a copy whose binaries do not run is also replaced.
+ * @param folder where every release looks for the chroot. It is a link, unless an earlier release unpacked it there.
+ * @returns the chroot's real path
+ */
 export async function provideRoot(
   host: Host,
   folder: string,
   archive: () => Promise<string>,
   probe: readonly string[],
-): Promise<void> {
-  if (await host.run(['chroot', folder, ...probe]).catch(() => undefined)) return
+): Promise<string> {
+  const ask = 'chroot "$@" >/dev/null 2>&1 || exit 0; readlink "$1" || echo "$1"'
+  const { stdout } = await host.run(['sh', '-c', ask, 'sh', folder, ...probe])
+  if (stdout.trim()) return stdout.trim()
+  const root = rootOf(folder)
   await host.upload(await archive(), `${folder}.tar`)
-  await host.run(['sh', '-c', 'mkdir -p "$1" && tar -xf "$1.tar" -C "$1" && rm "$1.tar"', 'sh', folder])
+  await unpack(host, `${folder}.tar`, root)
+  await host.run(['sh', '-c', linkScript, 'sh', root, folder])
+  return root
+}
+
+/** Removes services with their chroots. */
+export async function removeServices(
+  host: Host,
+  ...services: Pick<RootedService, 'unit' | 'folder'>[]
+): Promise<void> {
+  const files = services.flatMap(({ folder }) => [folder, rootOf(folder)])
+  await removeUnits(host, { remove: services.map(({ unit }) => unit), files })
+  await host.run(['rmdir', programsFolder]).catch(() => {})
 }
 
 export const probes = {

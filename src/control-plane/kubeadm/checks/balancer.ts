@@ -1,11 +1,14 @@
 import { messageOf } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { retry } from '../../../base/until.ts'
+import { ownApiserver } from '../../../core/plan/api-route.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
+import { asWarning, type CheckOutcome, outcome } from '../../checks/check.ts'
 import { proxyOn } from '../connect/clients.ts'
 import { addressesOf } from '../host/facts.ts'
+import { redirect } from '../host/paths.ts'
 import type { Access } from '../observe/access.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 
@@ -49,4 +52,28 @@ export async function sharedAddressErrors(
     endpoint.port,
   )
   return reason ? [`${address}, from ${worker.name}: ${reason}`] : []
+}
+
+const listRedirect = `command -v nft >/dev/null || echo no-nft; nft list table ip ${redirect.table} 2>/dev/null || :`
+
+/** Only a warning: without the redirect, a master's address still works while its own apiserver does. */
+export async function redirects(
+  { hostOf }: Pick<Access, 'hostOf'>,
+  { nodes }: Pick<ObservedCluster, 'nodes'>,
+): Promise<CheckOutcome | undefined> {
+  const masters = nodes.filter(
+    (node) => isMaster(node) && !node.unreachable && node.targets.includes(ownApiserver),
+  )
+  if (masters.length === 0) return undefined
+  const found = masters.map(async ({ name, address }) => {
+    try {
+      const { stdout } = await hostOf(name, address).run(['sh', '-c', listRedirect], { timeoutMs: 10_000 })
+      if (stdout.includes('tproxy')) return []
+      if (stdout.includes('no-nft')) return `${name} has no nft. Install nftables`
+      return `${name} is missing rules in the nftables table ${redirect.table}. Run \`sh ${redirect.script}\` on it, which needs the nft_tproxy kernel module`
+    } catch (error) {
+      return messageOf(error)
+    }
+  })
+  return asWarning(outcome((await Promise.all(found)).flat(), masters.map(({ name }) => name).join(', ')))
 }

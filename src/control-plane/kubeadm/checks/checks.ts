@@ -17,7 +17,7 @@ import {
 import type { Upkeep } from '../../control-plane.ts'
 import type { Access } from '../observe/access.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
-import { sharedAddressErrors } from './balancer.ts'
+import { redirects, sharedAddressErrors } from './balancer.ts'
 import { commonChecks } from './common.ts'
 import * as check from './observed.ts'
 import { splitBrainProblems } from './split-brain.ts'
@@ -56,6 +56,7 @@ export async function checkHosts(
     ['etcd', 'All etcd members are voters', check.etcdVoters(observed, asApplied)],
     ['masters', 'Masters are fully configured', check.conversion(observed, cluster)],
     ['balancer', 'The load balancer routes to the API', balancer],
+    ['redirect', 'Master addresses fail over to other apiservers', await redirects(access, observed)],
     ['stopped', 'All components are running', check.stoppedComponents(observed)],
     ['unfinished', 'No change is left unfinished', check.unfinished(observed)],
     ['rotation', 'No key rotation is unfinished', check.rotation(observed)],

@@ -51,6 +51,8 @@ export const kubeletPaths = {
   selfSigned: '/var/lib/kubelet/pki/kubelet.crt',
 } as const
 
+/** Holds everything that Holdfast executes, because /var and /tmp may be mounted `noexec`. */
+export const programsFolder = '/opt/holdfast'
 export const stateFolder = '/var/lib/holdfast'
 export const backupsFolder = `${stateFolder}/etcd-backups`
 /** Where a master or spare records the etcd generation and data disk. */
@@ -63,6 +65,8 @@ export const balancerFolder = `${stateFolder}/balancer`
 export const balancerConfig = `${balancerFolder}/etc/haproxy.cfg`
 /** The client certificate and key for load balancer health checks, if anonymous auth is disabled. */
 export const balancerIdentity = `${balancerFolder}/etc/check.pem`
+/** On a master, this script loads the nftables table that redirects its API port to its load balancer. */
+export const redirect = { script: inKubernetes('holdfast-redirect.sh'), table: 'holdfast-api' } as const
 export const gatewayFolder = `${stateFolder}/gateway`
 export const gatewayConfig = `${gatewayFolder}/etc/gateway.conf`
 
@@ -72,7 +76,7 @@ export const specFile = '/etc/holdfast/spec.json'
 /** Only on masters and spares: the fencing settings, including passwords. */
 export const powerFile = '/etc/holdfast/power.json'
 /** The checksums of the agent's files, written last. */
-export const installedFile = '/opt/holdfast/installed'
+export const installedFile = `${programsFolder}/installed`
 /** An operator's command holds a lock on this file. */
 export const operatorLockFile = '/run/holdfast-change'
 /** The holder in the lock file begins with this if it is a drill. */

@@ -6,6 +6,7 @@ import { error } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { until } from '../../../base/until.ts'
 import type { Role } from '../../../spec/types.ts'
+import { admitsVrrp, firewalldRemedy, readZones } from './firewalld.ts'
 
 /** A host with the role that it will have. */
 export interface Peer {
@@ -113,6 +114,47 @@ wait`
 
 const lineOf = ({ protocol, address, port }: Connection): string => `${protocol} ${address} ${port}`
 
+type Blocked = Connection & { why: string }
+
+const zonesOf = async (peers: readonly Peer[]) =>
+  new Map(
+    await Promise.all([...new Set(peers)].map(async (one) => [one, await readZones(one.host)] as const)),
+  )
+
+/** With firewalld, one command opens all the ports that a zone blocks. */
+async function explain(blocked: readonly Blocked[]): Promise<Problem[]> {
+  const zones = await zonesOf(blocked.map(({ to }) => to))
+  const zoned = blocked.map((one) => ({ ...one, zone: zones.get(one.to)?.(one.from.address, one.address) }))
+  return zoned.map(({ from, to, protocol, port, why, zone }) => {
+    const [source, target] = [from.host.name, to.host.name]
+    const options = zoned
+      .filter((one) => one.zone === zone)
+      .map((one) => `--add-port=${one.port}/${one.protocol}`)
+    return error(
+      source,
+      `${source} cannot reach ${target} on ${protocol.toUpperCase()} port ${port}: ${why || 'no response'}`,
+      zone ? firewalldRemedy(target, zone.name, options) : `Open the port on ${target} for ${source}.`,
+    )
+  })
+}
+
+/** VRRP cannot be tested without keepalived, so this reads firewalld's rules on the hosts that will start it. */
+export async function vrrpProblems(masters: readonly Peer[], starting: readonly Peer[]): Promise<Problem[]> {
+  return [...(await zonesOf(starting))].flatMap(([to, findZone]) => {
+    const { name } = to.host
+    const zones = masters.flatMap((from) => (from === to ? [] : (findZone(from.address, to.address) ?? [])))
+    return [...new Set(zones)]
+      .filter((zone) => !admitsVrrp(zone))
+      .map((zone) =>
+        error(
+          name,
+          `firewalld on ${name} rejects VRRP, so several masters would claim the VIP`,
+          firewalldRemedy(name, zone.name, ['--add-protocol=112']),
+        ),
+      )
+  })
+}
+
 /** Tests all connections in parallel. Sends no meaningful payload, and leaves nothing behind. */
 export async function connectionProblems(connections: readonly Connection[]): Promise<Problem[]> {
   const targets = Map.groupBy(
@@ -127,7 +169,7 @@ export async function connectionProblems(connections: readonly Connection[]): Pr
       ] as const,
   )
   const listeners = new Map(await Promise.all(started))
-  const tryFrom = async ([from, some]: [Peer, Connection[]]): Promise<Problem[]> => {
+  const tryFrom = async ([from, some]: [Peer, Connection[]]): Promise<Blocked[]> => {
     const input = some.map((one) => `${lineOf(one)}\n`).join('')
     const { stdout } = await from.host.run(['bash', '-c', connectScript], { input, timeoutMs: 30_000 })
     return some.flatMap((one) => {
@@ -138,17 +180,12 @@ export async function connectionProblems(connections: readonly Connection[]): Pr
         ?.slice(lineOf(one).length + 1)
       const listens = to.isNew ? listeners.get(to)?.listens : to.ports.includes(port)
       const isAnswer = why?.includes('refused') && (protocol === 'udp' || !listens)
-      if (why === undefined || isAnswer) return []
-      const [source, target] = [from.host.name, to.host.name]
-      return error(
-        source,
-        `${source} cannot reach ${target} on ${protocol.toUpperCase()} port ${port}: ${why || 'no response'}`,
-        `Open the port on ${target} for ${source}.`,
-      )
+      return why === undefined || isAnswer ? [] : { ...one, why }
     })
   }
   try {
-    return (await Promise.all([...Map.groupBy(connections, ({ from }) => from)].map(tryFrom))).flat()
+    const blocked = (await Promise.all([...Map.groupBy(connections, ({ from }) => from)].map(tryFrom))).flat()
+    return await explain(blocked)
   } finally {
     await Promise.all([...listeners.values()].map(({ stop }) => stop()))
   }

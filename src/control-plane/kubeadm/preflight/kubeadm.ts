@@ -1,5 +1,6 @@
 import { error, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import { type Host, HostCommandError } from '../../../base/exec/host.ts'
+import { withoutProxy } from '../host/login-proxy.ts'
 
 /** kubeadm 1.34 only prints this and continues. */
 const noRuntime = "Couldn't create the interface used for talking to the container runtime:"
@@ -78,7 +79,11 @@ async function askKubeadm(
     `--ignore-preflight-errors=${tolerated}`,
   ] as const
   try {
-    return preflightProblems(host.name, (await host.run(command, { input, timeoutMs })).stderr, false)
+    return preflightProblems(
+      host.name,
+      (await host.run(command, { input, env: withoutProxy, timeoutMs })).stderr,
+      false,
+    )
   } catch (failure) {
     const hasEnded = failure instanceof HostCommandError && failure.exitStatus !== undefined
     return preflightProblems(host.name, hasEnded ? failure.stderr : messageOf(failure), true)

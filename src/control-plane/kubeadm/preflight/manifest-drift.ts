@@ -8,6 +8,7 @@ import {
 } from '../../../kube/kubeadm/cluster-configuration.ts'
 import type { Component } from '../../../kube/kubeadm/static-pod.ts'
 import { addressesOf } from '../host/facts.ts'
+import { isProxyVariable } from '../host/login-proxy.ts'
 import { podSettings, type SettingKind } from '../manifests/pod-settings.ts'
 import type { ManifestPair } from '../manifests/read-manifests.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -76,9 +77,14 @@ const optionalMounts = [
 function isHarmless(
   { kind, name, live, rendered }: Difference,
   component: Component,
-  { configuration: { etcd }, isUpgraded }: ComparedMaster,
+  { configuration: { etcd }, isUpgraded, manifests }: ComparedMaster,
 ): boolean {
   if (kind === 'image' && isUpgraded) return true
+  // Holdfast's upgrade gives kubeadm these variables instead of the login's.
+  if (kind === 'variable' && isUpgraded && isProxyVariable(name) && component !== 'etcd') {
+    const scheduler = manifests.find((one) => one.component === 'kube-scheduler')
+    return live === (scheduler && podSettings(scheduler.live, scheduler.component).variable.get(name))
+  }
   if (kind === 'volume') return optionalMounts.includes(name) && (!live || !rendered)
   if (component !== 'etcd') return false
   if (kind === 'flag') return bootstrapFlags.includes(name)
@@ -126,7 +132,7 @@ function remedyFor(found: readonly Difference[], component: Component, address: 
   const rest = found.filter((_, at) => !fields[at])
   const names = (some: readonly Difference[]) =>
     some.map(({ kind, name }) => (kind === 'flag' ? `--${name}` : name)).join(', ')
-  const isProxy = ({ kind, name }: Difference): boolean => kind === 'variable' && /_proxy$/i.test(name)
+  const isProxy = ({ kind, name }: Difference): boolean => kind === 'variable' && isProxyVariable(name)
   const lacking = rest.filter((one) => one.live === undefined && !isProxy(one))
   const edited = rest.filter(({ live }) => live !== undefined)
   return [

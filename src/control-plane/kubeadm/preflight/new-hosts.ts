@@ -1,5 +1,6 @@
 import { basename } from 'node:path'
-import { error, type Problem, warning } from '../../../base/errors.ts'
+import { error, type Problem } from '../../../base/errors.ts'
+import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { ownApiserver } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn, sparesToCheck } from '../../../core/plan/convert.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
@@ -10,13 +11,15 @@ import { isPlugin } from '../../../spec/networking.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { masterPort } from '../balancer/gateway.ts'
 import type { Access } from '../observe/access.ts'
+import { endpointName } from '../observe/endpoint-choice.ts'
 import { type HostsObservation, isBootstrapping, isForeign, observeHosts } from '../observe/hosts.ts'
 import { readSharedKubeletConfig } from '../observe/installation.ts'
 import { balancerTargets, type ObservedCluster } from '../observe/observe.ts'
-import { connectionProblems, neededConnections, type Peer } from './connectivity.ts'
+import { connectionProblems, neededConnections, type Peer, vrrpProblems } from './connectivity.ts'
 import { initPreflight } from './kubeadm.ts'
+import { prerequisiteProblems } from './prerequisites.ts'
 import { driverIn, driverOf, readRuntime, runtimeProblems } from './runtime.ts'
-import { examineHost, hostProblems, listensForApi, ownAddress } from './system.ts'
+import { examineHost, hostProblems, ownAddress } from './system.ts'
 
 /** Checks these hosts, and tests every connection that their declared roles need. Changes nothing. */
 async function examine(
@@ -38,7 +41,8 @@ async function examine(
         address,
         internalIp: node?.internalIp ?? address,
         isNew: names.includes(name),
-        isRouted: routed.includes(name),
+        // With a VIP or an external load balancer, that address is checked instead.
+        isRouted: routed.includes(name) && !spec.balancer?.address,
         ports: facts.get(name)?.ports ?? [],
       }
     }),
@@ -71,10 +75,13 @@ async function examine(
     const own = facts.get(host.name)
     return isNew && own?.hasKubeadm && !own.files.includes('kubelet.conf') && !isBootstrapping(own)
   })
+  const sharing = peers.filter(({ role }) => role === 'master' && spec.balancer?.kind === 'vip')
+  const starting = sharing.filter(({ host }) => facts.get(host.name)?.gateway === undefined)
   return [
     ...problems,
     ...(await installedProblems(access, spec, observed, installed)),
     ...(await connectionProblems(connections)),
+    ...(await vrrpProblems(sharing, starting)),
   ]
 }
 
@@ -105,7 +112,7 @@ async function installedProblems(
   return found.flat()
 }
 
-/** Checks the hosts that a plan adds to the cluster or promotes to masters. */
+/** Checks the hosts that a plan touches, and more closely those that it adds to the cluster or promotes to masters. */
 export async function newHostPreflight(
   access: Access,
   cluster: ClusterSpec,
@@ -116,12 +123,12 @@ export async function newHostPreflight(
     ...nodesIn(steps, 'found-cluster', 'join-hosts', 'add-members', 'start-masters'),
     ...sparesToCheck(steps),
   ]
-  // With a VIP or an external load balancer, that address is checked instead.
-  const routed = cluster.spec.balancer?.address ? [] : nodesIn(steps, 'name-endpoint')
-  const selinux = selinuxProblems(cluster, observation.facts, [...names, ...nodesIn(steps, 'name-endpoint')])
-  if (names.length + routed.length === 0) return selinux
+  const routed = nodesIn(steps, 'name-endpoint')
+  const touched = steps.flatMap(({ nodes }) => nodes)
+  const basic = await prerequisites(access, cluster, observation, { touched, added: names, routed })
+  if (names.length + routed.length === 0) return basic
   return [
-    ...selinux,
+    ...basic,
     ...(await examine(access, cluster, observation, names, routed)),
     ...kubeProxyProblems(observation.observed, nodesIn(steps, 'install-programs')),
   ]
@@ -142,31 +149,29 @@ export const bootstrapProblems = (version: string): Problem[] =>
       ]
     : []
 
-/** Checks hosts that get their first load balancer or gateway, whose binaries have no SELinux policy. Pure. */
-export function selinuxProblems(
-  { spec }: ClusterSpec,
-  facts: HostsObservation['facts'],
-  names: readonly string[],
-): Problem[] {
-  // The hosts of a cluster usually have the same policy.
-  const worksElsewhere = [...facts.values()].some((one) => one.enforcesSelinux && one.balancer !== undefined)
-  return (spec.hosts ?? []).flatMap(({ name, role }) => {
-    const own = facts.get(name)
-    const getsOne = listensForApi(name, role !== 'node', spec.balancer)
-    if (
-      !names.includes(name) ||
-      !own?.enforcesSelinux ||
-      own.balancer !== undefined ||
-      own.gateway !== undefined ||
-      !getsOne
-    )
-      return []
-    return (worksElsewhere ? warning : error)(
-      name,
-      `${name} enforces SELinux, which may keep systemd from running the load balancer binaries in /var/lib/holdfast`,
-      'Run `setenforce 0` and set `SELINUX=permissive` in /etc/selinux/config, as the kubeadm docs advise.',
-    )
+/**
+ * Checks every reachable host among `touched`.
+ * @param added those that get a new role
+ * @param routed those whose route to the API changes
+ */
+async function prerequisites(
+  access: Access,
+  { metadata, spec }: ClusterSpec,
+  { observed, facts }: HostsObservation,
+  { touched, added, routed }: Record<'touched' | 'added' | 'routed', readonly string[]>,
+): Promise<Problem[]> {
+  const hosts = (spec.hosts ?? []).filter(({ name }) => touched.includes(name) && facts.has(name))
+  const endpoint = observed?.endpoint.name ?? endpointName(metadata.name)
+  const found = await mapLimit(hosts, hostsAtOnce, ({ name, address, role }) => {
+    const isAdded = added.includes(name)
+    const getsRedirect =
+      role !== 'node' && (isAdded || (routed.includes(name) && facts.get(name)?.balancer === undefined))
+    return prerequisiteProblems(access.hostOf(name, address), {
+      needsNft: isAdded || getsRedirect,
+      endpoint: getsRedirect ? endpoint : undefined,
+    })
   })
+  return found.flat()
 }
 
 /** Declared hosts that Holdfast must not take over. Pure. */
@@ -220,7 +225,7 @@ export async function examineHosts(access: Access, cluster: ClusterSpec): Promis
   const observation = await observeHosts(access, cluster.spec.hosts ?? [], { needsApi: false })
   const found = [
     ...observation.unreachable,
-    ...selinuxProblems(cluster, observation.facts, names),
+    ...(await prerequisites(access, cluster, observation, { touched: names, added: names, routed: [] })),
     ...(await examine(access, cluster, observation, names)),
   ]
   return names.flatMap((name) => found.filter(({ path }) => path === name))

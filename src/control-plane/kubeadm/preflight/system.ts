@@ -9,6 +9,7 @@ import { isPlugin } from '../../../spec/networking.ts'
 import type { BalancerSpec, ClusterSpec } from '../../../spec/types.ts'
 import { masterPort } from '../balancer/gateway.ts'
 import { agentUnit, bootstrapMark, manifestsFolder } from '../host/paths.ts'
+import { firewalldRemedy } from './firewalld.ts'
 import { dropsPods } from './forwarding.ts'
 
 /** The facts that matter before a host gets a new role in a cluster. */
@@ -22,7 +23,6 @@ export interface Examination {
   processors: number
   memoryMib: number
   hasSwap: boolean
-  missingTools: string[]
   /** Versions of kubeadm and kubelet that are installed. */
   installed: string[]
   /** Listening TCP ports. Excludes a spare's agent, which releases the etcd ports when they are needed. */
@@ -48,7 +48,6 @@ export interface Examination {
   isFirstMaster: boolean
 }
 
-const tools = ['systemctl', 'tar', 'base64', 'awk', 'ip', 'nft', 'ss', 'bash', 'mount']
 const syncs = 20
 
 const script = `
@@ -57,7 +56,6 @@ say clock "$(date +%s)"
 say processors "$(nproc)"
 say memory "$(awk '/^MemTotal/ { print int($2 / 1024) }' /proc/meminfo)"
 say swap "$(awk 'NR > 1' /proc/swaps | wc -l)"
-for tool in ${tools.join(' ')}; do command -v $tool >/dev/null || say missing $tool; done
 for program in kubeadm kubelet; do
   command -v $program >/dev/null || continue
   say installed "$({ $program --version 2>/dev/null || $program version -o short; } | sed 's/.*v//')"
@@ -93,7 +91,6 @@ export async function examineHost(
     processors: number('processors'),
     memoryMib: number('memory'),
     hasSwap: number('swap') > 0,
-    missingTools: all('missing'),
     installed: all('installed'),
     ports: all('port').map(Number),
     routes: all('route').map((range) => (range.includes('/') ? range : `${range}/32`)),
@@ -133,7 +130,7 @@ function overlaps(one: string, other: string): boolean {
 const masterPorts = [ports.etcd.main.client, ports.etcd.main.peer, 10257, 10259, masterPort]
 
 /** Whether a host gets a load balancer, or the nginx that others share. */
-export const listensForApi = (name: string, isMaster: boolean, balancer: BalancerSpec | undefined): boolean =>
+const listensForApi = (name: string, isMaster: boolean, balancer: BalancerSpec | undefined): boolean =>
   isMaster || (balancer?.kind ?? 'per-node') === 'per-node' || balancer?.host === name
 
 /** What would break the installation or the pod network on a host that is not a node yet. */
@@ -158,7 +155,9 @@ function newHostProblems(
       error(
         name,
         `${name} drops forwarded packets, so pods would not reach each other`,
-        `Add firewall rules that allow forwarding to and from ${podCidr}.`,
+        host.firewall.includes('table inet firewalld')
+          ? firewalldRemedy(name, 'trusted', [`--add-source=${podCidr}`])
+          : `Add firewall rules that allow forwarding to and from ${podCidr}.`,
       ),
     !isPlugin(kind) &&
       !host.canFilterBridges &&
@@ -198,8 +197,6 @@ export function hostProblems(
     const addProblem = (severity: Problem['severity'], message: string, remedy: string) =>
       problems.push({ severity, path: name, message: `${name} ${message}`, remedy })
 
-    if (host.missingTools.length > 0)
-      addProblem('error', `is missing ${host.missingTools.join(', ')}`, 'Install them, then try again.')
     const others = host.installed.filter((version) => minorOf(version) !== minorOf(kubernetesVersion))
     if (isNew && others.length > 0)
       addProblem(

@@ -9,10 +9,9 @@ import { ownApiserver } from '../../../core/plan/api-route.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
 import { KubeApiError, type KubeConnection, kubeApi } from '../../../kube/api/api.ts'
 import { assignSlots, readinessPath, renderHaproxy, unprivilegedId } from '../../../kube/balancer/render.ts'
-import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
 import { healthPort, masterPort } from '../balancer/gateway.ts'
-import { probes, provideRoot, removeUnits } from '../balancer/rooted-service.ts'
+import { probes, provideRoot, removeServices } from '../balancer/rooted-service.ts'
 import { balancerError } from '../checks/balancer.ts'
 import { proxyOn } from '../connect/clients.ts'
 import { issuePair } from '../connect/kubeconfig.ts'
@@ -21,6 +20,7 @@ import {
   balancerFolder,
   balancerIdentity,
   endpointFile,
+  redirect,
   balancerUnit as unit,
   unitFile,
 } from '../host/paths.ts'
@@ -32,20 +32,19 @@ import { connected, type StepContext } from './step-context.ts'
 /** Each worker has a load balancer, so their health checks add up. */
 const checkIntervalMs = 2_000
 
-const table = 'holdfast-api'
-const redirectFile = inKubernetes('holdfast-redirect.sh')
+const { table, script: redirectFile } = redirect
 /** The path inside HAProxy's chroot. */
 const identityFile = balancerIdentity.slice(balancerFolder.length)
 const identityLastsMs = 10 * 365 * 24 * 3_600_000
 
-const unitText = `[Unit]
+const unitText = (root: string): string => `[Unit]
 Description=Load balancer in front of the Kubernetes API
 After=network.target
 Before=kubelet.service
 StartLimitIntervalSec=0
 
 [Service]
-RootDirectory=${balancerFolder}
+RootDirectory=${root}
 RootDirectoryStartOnly=yes
 MountAPIVFS=yes
 ExecStart=/usr/sbin/haproxy -W -db -f /etc/haproxy.cfg
@@ -60,12 +59,13 @@ LimitNOFILE=65536
 WantedBy=multi-user.target
 `
 
-/** A changed configuration is loaded without closing connections. */
+/** A changed configuration is loaded without closing connections, unless the chroot has moved. */
 const startScript = `
 set -e
 systemctl daemon-reload
 systemctl enable --quiet ${unit}
-if systemctl is-active --quiet ${unit}; then systemctl kill --kill-who=main --signal=USR2 ${unit}; else systemctl restart ${unit}; fi`
+pid=$(systemctl show --property=MainPID --value ${unit})
+if [ "/proc/$pid/root" -ef "$1" ]; then systemctl kill --kill-who=main --signal=USR2 ${unit}; else systemctl restart ${unit}; fi`
 
 export interface BalancerPlace {
   /** The apiservers' port. */
@@ -91,7 +91,7 @@ export async function startBalancer(
   host: SshHost,
   { port, targets, master }: BalancerPlace,
 ): Promise<void> {
-  await provideRoot(host, balancerFolder, () => context.haproxy(host), probes.haproxy)
+  const root = await provideRoot(host, balancerFolder, () => context.haproxy(host), probes.haproxy)
   const ready = await context.readyMaster()
   const endpoint = master ? { address: '0.0.0.0', port: masterPort } : { address: '127.0.0.1', port }
   const config = renderHaproxy({
@@ -109,8 +109,8 @@ export async function startBalancer(
     gid: unprivilegedId,
   })
   await host.writeFile(balancerConfig, config, { mode: 0o644 })
-  await host.writeFile(unitFile(unit), unitText, { mode: 0o644 })
-  await host.run(['sh', '-c', startScript])
+  await host.writeFile(unitFile(unit), unitText(root), { mode: 0o644 })
+  await host.run(['sh', '-c', startScript, 'sh', root])
   const connection = { ...ready.connection, proxy: await proxyOn(host, [endpoint.port, port]) }
   // A running load balancer counts as set up, so a failing one is removed.
   const requestAt = (address: string, at: number): Promise<void> =>
@@ -216,9 +216,11 @@ const lastRequestsMs = 1_000
 
 /** Frees the port for a new master's apiserver. Removes the redirect first. */
 export async function stopBalancer(host: Host): Promise<void> {
+  // Without the script, the agent does not restore the table.
+  await host.run(['rm', '-f', redirectFile])
   if (await host.run(['nft', 'delete', 'table', 'ip', table]).catch(() => undefined))
     await sleep(lastRequestsMs)
-  await removeUnits(host, { remove: [unit], files: [redirectFile, balancerFolder] })
+  await removeServices(host, { unit, folder: balancerFolder })
 }
 
 /**

@@ -8,6 +8,7 @@ import { policyTable } from '../../../kube/network/policies/table.ts'
 import { stopFleetBalancer } from '../balancer/fleet-balancer.ts'
 import { stopGateway } from '../balancer/gateway.ts'
 import { type HostFacts, readHostFacts } from '../host/facts.ts'
+import { withoutProxy } from '../host/login-proxy.ts'
 import { guardFile } from '../host/paths.ts'
 import { isForeign } from '../observe/hosts.ts'
 import { stopBalancer } from './balancer.ts'
@@ -38,6 +39,7 @@ export async function removeHosts(context: StepContext, names: readonly string[]
       if (observed.facts.get(name)?.fingerprint) await context.agents.run(host, 'forget-settings')
       await removeAgent(context, host)
       await host.run(['sh', '-c', resetScript, 'sh', context.cluster.spec.networking.serviceCidr], {
+        env: withoutProxy,
         timeoutMs: resetTimeoutMs,
       })
       await stopBalancer(host)

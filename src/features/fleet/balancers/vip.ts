@@ -16,6 +16,7 @@ import {
 } from '../../../control-plane/kubeadm/balancer/fleet-balancer.ts'
 import { softwareOfHosts } from '../../../control-plane/kubeadm/connect/agents.ts'
 import { vipError } from '../../../control-plane/kubeadm/preflight/balancer.ts'
+import { prerequisiteProblems } from '../../../control-plane/kubeadm/preflight/prerequisites.ts'
 import { firstFrontPort, fleetFrontendShape } from '../../../kube/balancer/fleet-balancer.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { andList } from '../../../spec/nearest.ts'
@@ -109,6 +110,11 @@ export const vipBalancer: FleetBalancer = {
     if (!first) return [error('load balancer', `no reachable master is in the subnet of ${address}`, remedy)]
     const problem = recorded.keepers.length === 0 && (await vipError(first.ssh, address))
     if (problem) return [error('load balancer', `${address} ${problem} ${first.host.name}`, remedy)]
+    const starting = usable.filter(({ observed }) => observed && observed.haproxy === undefined)
+    const unmet = (
+      await Promise.all(starting.map(({ ssh }) => prerequisiteProblems(ssh, { needsNft: false })))
+    ).flat()
+    if (unmet.length > 0) return unmet
     if (usable.some(({ member }) => member !== first.member)) return []
     return [warning('load balancer', `${address} would go down with ${first.member}`, remedy)]
   },
