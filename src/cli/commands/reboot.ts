@@ -28,7 +28,7 @@ export function registerReboot(host: CliCommand, cli: Cli): void {
     .subcommand('reboot [HOST...]', 'Drain, patch and reboot hosts while the cluster runs.', examples)
     .option('--all', 'reboot every node in the cluster')
     .option('--patch <command>', 'shell command to run as root on each host after draining it', patchCommand)
-    .option('--if-needed', 'reboot only hosts that have /var/run/reboot-required, after the patch')
+    .option('--if-needed', 'reboot only hosts whose updated packages need it, after the patch')
     .addOption(maxUnavailableOption())
   withDrainOptions(command)
     .option(

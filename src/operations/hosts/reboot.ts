@@ -3,9 +3,9 @@ import { hostsAtOnce, mapLimit } from '../../base/pool.ts'
 import { untilClear } from '../../base/until.ts'
 import { splitBrainProblems } from '../../control-plane/kubeadm/checks/split-brain.ts'
 import {
+  isRebootRequired,
   observeForReboot,
   type RebootObservation,
-  readBoot,
 } from '../../control-plane/kubeadm/reboot/observe.ts'
 import { rebootHost } from '../../control-plane/kubeadm/reboot/reboot-host.ts'
 import { readTurns, type Turns } from '../../control-plane/kubeadm/reboot/record.ts'
@@ -30,7 +30,7 @@ export interface RebootOptions {
   hosts: readonly string[] | undefined
   /** A shell command that runs on each host after its drain. */
   patch: string | undefined
-  /** Reboots only hosts that have /var/run/reboot-required after the patch. */
+  /** Reboots only hosts whose packages need it after the patch. */
   ifNeeded: boolean
   maxUnavailable: MaxUnavailable | undefined
   /** For each host. Default: 15 minutes. */
@@ -115,10 +115,10 @@ async function needingNoReboot(
   names: readonly string[],
 ): Promise<string[]> {
   const asked = nodes.filter(({ name, unreachable }) => names.includes(name) && !unreachable)
-  const boots = await mapLimit(asked, hostsAtOnce, ({ name, internalIp }) =>
-    readBoot(hostOf(name, internalIp)),
+  const required = await mapLimit(asked, hostsAtOnce, ({ name, internalIp }) =>
+    isRebootRequired(hostOf(name, internalIp)),
   )
-  return asked.filter((_, at) => !boots[at]?.isRebootRequired).map(({ name }) => name)
+  return asked.filter((_, at) => !required[at]).map(({ name }) => name)
 }
 
 const resumeWarning = (finished: readonly string[]): Problem =>

@@ -1,4 +1,4 @@
-import { messageOf } from '../../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import type { HostNode } from '../../../core/plan/host-node.ts'
 import { isMasterHost, type RebootCluster, type RebootNode } from '../../../core/plan/reboot.ts'
@@ -45,8 +45,6 @@ export interface Boot {
   /** What kubelet reports as its node's `bootID`. */
   kernelId: string
   isStopping: boolean
-  /** A package has asked for a reboot. */
-  isRebootRequired: boolean
   /** An operator holds the cluster's lock on this host. */
   isLocked: boolean
 }
@@ -55,7 +53,6 @@ const script = `${printing}
 text kernel "$(cat /proc/sys/kernel/random/boot_id)"
 text init "$(sed 's/.*) //' /proc/1/stat | cut -d ' ' -f 20)"
 text system "$(systemctl is-system-running)"
-text required "$(ls /var/run/reboot-required 2>/dev/null)"
 text locked "$(flock --shared --nonblock ${operatorLockFile} true || echo yes)"`
 
 export async function readBoot(host: Host): Promise<Boot> {
@@ -67,7 +64,34 @@ export async function readBoot(host: Host): Promise<Boot> {
     id: `${kernelId} ${initStart}`,
     kernelId,
     isStopping: printed.get('system') === 'stopping',
-    isRebootRequired: printed.has('required'),
     isLocked: printed.has('locked'),
   }
+}
+
+const required = 'Reboot is required'
+
+/**
+ * Debian creates the first file, and SUSE the second. `needs-restarting` exits with 1 both for "yes" and for an error,
+ * so its output decides. Prints nothing for "no".
+ */
+const requiredScript = `
+ask() { output=$(LC_ALL=C "$@" --reboothint 2>&1 </dev/null) || echo "\${output:-$1 failed}"; }
+if [ -e /var/run/reboot-required ] || [ -e /var/run/reboot-needed ]; then echo ${required}
+elif command -v dnf >/dev/null; then ask dnf needs-restarting
+elif command -v needs-restarting >/dev/null; then ask needs-restarting
+fi`
+
+/** Whether an updated package needs a reboot. @throws HoldfastError `host-command-failed` if the host cannot tell */
+export async function isRebootRequired(host: Host): Promise<boolean> {
+  // dnf 5 may download repository metadata first.
+  const output = (await host.run(['sh', '-c', requiredScript], { timeoutMs: 5 * 60_000 })).stdout.trim()
+  if (output === '' || output.includes(required)) return output !== ''
+  throw new HoldfastError(
+    'host-command-failed',
+    `Cannot determine whether ${host.name} needs a reboot: ${output.slice(-500)}`,
+    {
+      remedy:
+        'Check `dnf needs-restarting -r` on the host, which needs dnf-plugins-core or dnf5-plugins. Or omit --if-needed.',
+    },
+  )
 }

@@ -12,7 +12,7 @@ import { drain, uncordonHosts } from '../steps/drain.ts'
 import { transferLeadership } from '../steps/members.ts'
 import { whileDrained } from '../steps/settings.ts'
 import { type ConnectedNode, connected, type StepContext } from '../steps/step-context.ts'
-import { type RebootObservation, readBoot } from './observe.ts'
+import { isRebootRequired, type RebootObservation, readBoot } from './observe.ts'
 import { runPatch, unheldPackages, untilNoPatchRuns } from './patch.ts'
 import type { Turns } from './record.ts'
 import { untilBack } from './until-back.ts'
@@ -49,7 +49,7 @@ export async function rebootHost(
     // The pods of a cluster's only node have nowhere to go.
     if (planned.nodes.length > 1) await drain(context, node.name)
     if (patch !== undefined && stage !== 'rebooting') await patchHost(context, one, patch)
-    const isNeeded = !context.ifNeeded || (await readBoot(one.host)).isRebootRequired
+    const isNeeded = !context.ifNeeded || (await isRebootRequired(one.host))
     await (isNeeded ? reboot(context, one) : untilBack(context, one, { timeoutMs }))
   }
   await uncordonHosts(context, [node.name])
