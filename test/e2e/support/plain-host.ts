@@ -188,3 +188,11 @@ export async function bootPlainHost(home: Home, machine: LocalMachine, assets: M
     env,
   })
 }
+
+/** Removes containerd and Kubernetes, so that only systemd and sshd are left. */
+export const makeBare = `
+systemctl disable --now containerd kubelet
+rm -rf /var/lib/containerd /etc/containerd /usr/lib/systemd/system/containerd.service
+rm -rf /usr/lib/systemd/system/kubelet.service*
+for name in containerd containerd-shim-runc-v2 ctr kubeadm kubectl kubelet runc; do rm /usr/bin/$name; done
+systemctl daemon-reload`

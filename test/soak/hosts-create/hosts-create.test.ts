@@ -25,6 +25,7 @@ import {
   type Stored,
 } from '../../e2e/support/lived-in-application.ts'
 import { expectConformance } from '../../e2e/support/operator.ts'
+import { makeBare } from '../../e2e/support/plain-host.ts'
 import { probeImage } from '../../e2e/support/probe.ts'
 import { restartHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
@@ -36,14 +37,6 @@ const holdfast = (...words: string[]): Promise<string> => bed.run(words)
 const shared = (): string => bed.address(100)
 let target: Target
 let stored: Stored
-
-/** Removes containerd and Kubernetes, so that only systemd and sshd are left. */
-const makeBare = `
-systemctl disable --now containerd kubelet
-rm -rf /var/lib/containerd /etc/containerd /usr/lib/systemd/system/containerd.service
-rm -rf /usr/lib/systemd/system/kubelet.service*
-for name in containerd containerd-shim-runc-v2 ctr kubeadm kubectl kubelet runc; do rm /usr/bin/$name; done
-systemctl daemon-reload`
 
 test('three masters are created over SSH, one of them on a host that has nothing but systemd and sshd', async () => {
   await bed.hosts[2]?.host.run(['sh', '-c', makeBare])
