@@ -70,6 +70,10 @@ const edited = (manager: string, spec: object) => ({
 })
 const inTemplate = (spec: object) => ({ 'f:template': { 'f:spec': spec } })
 
+const running = (containerRuntimeVersion: string): Situation => ({
+  objects: { b: { status: { nodeInfo: { containerRuntimeVersion } } } },
+})
+
 const cases: [string, Situation, RegExp | undefined][] = [
   ['only kubeadm is new', {}, undefined],
   [
@@ -108,6 +112,19 @@ const cases: [string, Situation, RegExp | undefined][] = [
     onB({ aptSays: 'E: 404' }),
     /^error packages: apt on b cannot download kubelet 1.35.2: E: 404/,
   ],
+  [
+    'the repository of the old version',
+    onB({ kubeadm: `v${from}`, repositories: '/etc/apt/sources.list:/v1.34/deb' }),
+    /^error .*`sed .*sources.list' && apt-get update && /,
+  ],
+  ['an old CRI-O', running('cri-o://1.34.1'), /^warning nodes.b: b runs CRI-O 1.34.1/],
+  ['a matching CRI-O', running('cri-o://1.35.0-3.el9'), undefined],
+  ['an old containerd', running('containerd://1.6.20~ds1'), /^warning nodes.b: b runs containerd 1.6.20/],
+  ['an old containerd patch', running('containerd://1.7.24'), /^warning .*1.7.28/],
+  ['a containerd between the listed ones', running('containerd://2.0.7'), /^warning .*2.1.5/],
+  ['a listed containerd', running('containerd://1.7.29'), undefined],
+  ['a later containerd', running('containerd://2.4.0'), undefined],
+  ['another runtime', running('docker://28.0.1'), undefined],
   ['cgroup v1', onB({ cgroups: 'tmpfs' }), /^error nodes.b: b uses cgroup v1/],
   [
     'cgroup v1, allowed in the file',

@@ -1,5 +1,7 @@
 import { messageOf } from '../../../base/errors.ts'
 import { type Host, HostCommandError } from '../../../base/exec/host.ts'
+import { quote } from '../../../base/exec/ssh-command.ts'
+import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
 
 export type PackageManager = 'apt' | 'dnf'
 
@@ -38,12 +40,44 @@ const dnf = [
   '--disableplugin=versionlock',
 ] as const
 
-/** What the administrator runs to install these packages without restarting anything. */
-export function installAdvice({ manager, names, version }: WantedPackages): string {
-  if (manager === 'dnf')
-    return `dnf install --setopt='disable_excludes=all,*' ${names.map((name) => `${name}-${version}`).join(' ')}`
-  const exact = names.map((name) => `${name}='${version}-*'`).join(' ')
-  return `NEEDRESTART_SUSPEND=1 apt-get install --allow-change-held-packages ${exact} && apt-mark hold ${names.join(' ')}`
+/**
+ * Kubernetes has a package repository for each minor version, and so has CRI-O. Given directories, this prints
+ * Kubernetes' as `FILE:/v1.36/deb`. The rest of a URL may contain a password.
+ */
+export const listRepositories = `grep -RsHoP --include='*.list' --include='*.sources' --include='*.repo' '^(?!.*cri-?o)[^#]*\\K/v1\\.\\d+/(deb|rpm)'`
+
+/** The commands that switch the newest repository to this version's. Undefined if the layout is unknown. */
+function switchRepository(
+  { manager, version }: WantedPackages,
+  repositories: readonly string[],
+): string[] | undefined {
+  const found = repositories.flatMap((line) => {
+    const [, file = '', minor = '', format] = /^(.+):\/v([\d.]+)\/(\w+)$/.exec(line) ?? []
+    return format === (manager === 'apt' ? 'deb' : 'rpm') ? { file, minor } : []
+  })
+  if (found.some(({ minor }) => minor === minorOf(version))) return []
+  const [newest] = found.sort((one, other) => compareVersions(other.minor, one.minor))
+  return newest && [`sed -Ei '/cri-?o/!s,/v${newest.minor}/,/v${minorOf(version)}/,g' ${quote(newest.file)}`]
+}
+
+/**
+ * Tells the administrator how to install these packages without restarting anything.
+ * @param repositories the output of `listRepositories`
+ */
+export function installAdvice(wanted: WantedPackages, repositories: readonly string[]): string {
+  const { manager, names, version } = wanted
+  const exact = names
+    .map((name) => (manager === 'apt' ? `${name}='${version}-*'` : `${name}-${version}`))
+    .join(' ')
+  const install =
+    manager === 'apt'
+      ? `apt-get update && NEEDRESTART_SUSPEND=1 apt-get install --allow-change-held-packages ${exact} && apt-mark hold ${names.join(' ')}`
+      : `dnf install --refresh --setopt='disable_excludes=all,*' --disableplugin=versionlock ${exact}`
+  const switching = switchRepository(wanted, repositories)
+  const first = switching
+    ? ''
+    : `Make sure that the node has a package repository for Kubernetes ${minorOf(version)}. `
+  return `${first}Run this on the node as root: \`${[...(switching ?? []), install].join(' && ')}\`.`
 }
 
 const installCommand = ({ manager, names, version }: WantedPackages): [string, ...string[]] =>

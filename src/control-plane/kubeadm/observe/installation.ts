@@ -2,7 +2,7 @@ import type { Host } from '../../../base/exec/host.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import type { ConfigMap } from '../../../kube/api/objects.ts'
 import { kubernetesFolder } from '../../../kube/kubeadm/paths.ts'
-import type { PackageManager } from '../host/packages.ts'
+import { listRepositories, type PackageManager } from '../host/packages.ts'
 import { parsePrinted, printing } from '../host/read-files.ts'
 import { type KubeletConfig, parseKubeletConfig } from '../manifests/kubelet-config.ts'
 import { configMapPath } from './observe.ts'
@@ -27,6 +27,8 @@ export interface Installation {
   manager?: PackageManager | undefined
   /** Which of kubelet and kubectl came from packages. */
   packages: string[]
+  /** See `listRepositories`. */
+  repositories: string[]
   /** Undefined if it is missing or invalid. */
   config?: KubeletConfig | undefined
   instance?: KubeletConfig | undefined
@@ -52,6 +54,7 @@ text kubectl "$(kubectl version --client 2>/dev/null)"
 programs=$(command -v kubelet; command -v kubectl)
 text apt "$(dpkg-query --search $(readlink -f $programs) $programs 2>/dev/null | cut -d : -f 1)"
 text dnf "$(command -v dnf >/dev/null && rpm --query --queryformat '%{NAME}\\n' --file $programs 2>/dev/null)"
+text repositories "$(${listRepositories} /etc/apt/sources.list /etc/apt/sources.list.d /etc/yum.repos.d)"
 flags=$({ systemctl cat kubelet; cat /etc/default/kubelet /etc/sysconfig/kubelet; } 2>/dev/null | grep -v '^ *#' |
   grep -oE -e "--[a-z][a-z0-9-]*([= ][^- \\"'\\$][^ \\"']*)?" | tr ' ' =)
 text flags "$flags"
@@ -88,6 +91,7 @@ function parseInstallation(output: string): Installation {
     programs: { kubeadm: versionOf('kubeadm'), kubelet: versionOf('kubelet'), kubectl: versionOf('kubectl') },
     manager,
     packages: ['kubelet', 'kubectl'].filter((name) => manager && lines(manager).includes(name)),
+    repositories: lines('repositories'),
     config: parseKubeletConfig(printed.get(kubeletFiles.config)),
     instance: parseKubeletConfig(printed.get(kubeletFiles.instance)),
     flagsFile: printed.get(kubeletFiles.flags) ?? '',

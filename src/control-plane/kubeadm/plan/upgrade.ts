@@ -11,7 +11,9 @@ import {
   upgradeHostsProblems,
 } from '../../../core/plan/upgrade-hosts.ts'
 import { compareVersions } from '../../../core/plan/versions.ts'
+import type { Node } from '../../../kube/api/objects.ts'
 import { type ClusterConfiguration, nodeConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
+import { nodePath } from '../../../kube/kubeadm/nodes.ts'
 import { dataFolderIn } from '../../../kube/kubeadm/static-pod.ts'
 import { versionError } from '../../../spec/kubernetes-version.ts'
 import { readInstalled } from '../host/installed.ts'
@@ -24,7 +26,13 @@ import type { ObservedCluster } from '../observe/observe.ts'
 import { addonDriftProblems, readAddons } from '../preflight/addon-drift.ts'
 import { upgradePreflight } from '../preflight/kubeadm.ts'
 import { kubeletProblems } from '../preflight/kubelet.ts'
-import { binaryProblems, diskSpaceProblems, etcdProblems, unsupported } from '../preflight/upgrade.ts'
+import {
+  binaryProblems,
+  diskSpaceProblems,
+  etcdProblems,
+  runtimeVersionProblems,
+  unsupported,
+} from '../preflight/upgrade.ts'
 
 export interface UpgradePlan {
   steps: ConvertStep[]
@@ -52,11 +60,12 @@ export async function upgradePlan(
   const nodes = names.flatMap((name) =>
     observed.nodes.filter((node) => node.name === name && !node.unreachable),
   )
-  const found = await mapLimit(nodes, hostsAtOnce, (node) =>
+  const found = await mapLimit(nodes, hostsAtOnce, async (node) =>
     examineNode(hosts.hostOf(node.name, node.internalIp), node, observed, {
       version,
       shared: shared ?? {},
       isFirst: node === nodes[0],
+      runtime: (await api.tryGet<Node>(nodePath(node.name)))?.status?.nodeInfo?.containerRuntimeVersion ?? '',
     }),
   )
   const isBehind = compareVersions(observed.version, version) < 0
@@ -107,7 +116,12 @@ async function examineNode(
   host: Host,
   node: HostNode,
   observed: ObservedCluster,
-  { version, shared, isFirst }: { version: string; shared: KubeletConfig; isFirst: boolean },
+  {
+    version,
+    shared,
+    isFirst,
+    runtime,
+  }: { version: string; shared: KubeletConfig; isFirst: boolean; runtime: string },
 ): Promise<ExaminedNode> {
   const { name, versions: [from = observed.version, ...controlPlane] = [] } = node
   const installation = await readInstallation(
@@ -131,6 +145,7 @@ async function examineNode(
     problems: [
       ...readinessProblems(node, installation, version),
       ...kubeletProblems({ name, installation, from, to: version, shared }),
+      ...(isOwn ? [] : runtimeVersionProblems(name, runtime, version)),
       ...diskSpaceProblems(name, installation),
       ...(etcd ? etcdProblems(name, observed.etcd, etcd) : []),
       ...(canAsk ? await upgradePreflight(host, verb, version) : []),

@@ -1,4 +1,4 @@
-import { error, type Problem } from '../../../base/errors.ts'
+import { error, type Problem, warning } from '../../../base/errors.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
 import { compareVersions, etcdUpgradeError, minorOf } from '../../../core/plan/versions.ts'
 import type { EtcdView } from '../../../kube/etcd/view.ts'
@@ -18,7 +18,7 @@ export function unsupported(version: string): Problem[] {
 /** What an administrator has to install first, on a node whose Kubernetes Holdfast did not install. Pure. */
 export function binaryProblems(
   name: string,
-  { programs, manager }: Installation,
+  { programs, manager, repositories }: Installation,
   version: string,
 ): Problem[] {
   const fits = (one = ''): boolean => minorOf(one) === minorOf(version) && compareVersions(one, version) >= 0
@@ -34,10 +34,42 @@ export function binaryProblems(
       'packages',
       `${name} has ${present}, and needs ${version} first`,
       manager
-        ? `Run this on the node as root: \`${installAdvice({ manager, names: wrong, version })}\`. Holdfast upgrades the kubelet package when it reaches that node.`
+        ? `${installAdvice({ manager, names: wrong, version }, repositories)} Holdfast upgrades the kubelet package when it reaches that node.`
         : 'kubelet was not installed with apt or dnf, so replace the binaries manually. Do not restart kubelet.',
     ),
   ]
+}
+
+/**
+ * From a Kubernetes version on: the oldest recommended patch of each containerd minor version, newest first.
+ * Source: "Kubernetes Support" in containerd's RELEASES.md.
+ */
+const recommendedContainerd = [
+  ['1.36', ['2.2.0']],
+  ['1.35', ['2.1.5', '1.7.28']],
+  ['1.34', ['2.1.3', '2.0.6', '1.7.28', '1.6.39']],
+  ['1.33', ['2.0.4', '1.7.24', '1.6.36']],
+] as const
+
+/**
+ * Only warns, because other combinations are untested but often work. Pure.
+ * @param reported by the Node, such as `cri-o://1.35.2`
+ */
+export function runtimeVersionProblems(name: string, reported: string, version: string): Problem[] {
+  const [, runtime, runs = ''] = /^([\w-]+):\/\/v?(\d+\.\d+\.\d+)/.exec(reported) ?? []
+  const minor = minorOf(version)
+  const mismatch = (title: string, wanted: string): Problem[] => [
+    warning(
+      `nodes.${name}`,
+      `${name} runs ${title} ${runs}, but ${title} recommends ${wanted} for Kubernetes ${minor}`,
+      `Holdfast does not upgrade ${title} on this node. To do that while it is drained, use \`holdfast host reboot --patch\`.`,
+    ),
+  ]
+  if (runtime === 'cri-o') return minorOf(runs) === minor ? [] : mismatch('CRI-O', minor)
+  const [, listed] = recommendedContainerd.find(([since]) => compareVersions(minor, since) >= 0) ?? []
+  if (runtime !== 'containerd' || !listed) return []
+  const oldest = listed.find((one) => minorOf(one) === minorOf(runs)) ?? listed[0]
+  return compareVersions(runs, oldest) >= 0 ? [] : mismatch('containerd', `${oldest} or later`)
 }
 
 export function etcdProblems(name: string, { statuses }: EtcdView, next: string): Problem[] {
