@@ -30,6 +30,9 @@ const isFull = /Too many pods|Insufficient |^OutOf/
 /** The node was just cordoned, or a policy keeps the pod off it. */
 const isExcluded = /were unschedulable|didn't match Pod's node affinity|^(NodeAffinity|SchedulingGated)/
 
+const isImageMissing =
+  /^(ErrImage(Never)?Pull|ImagePullBackOff|RegistryUnavailable|SignatureValidationFailed)/
+
 /** Returns a warning for a benign cause, and undefined for a real fault. */
 function benignCause(why: string, reason: string): PodFinding | undefined {
   if (isFull.test(why)) return { ...warning(reason), isFull: true }
@@ -56,12 +59,15 @@ export function evaluatePod(pod: Pod | undefined, events: readonly KubeEvent[] =
     status.containerStatuses?.find(({ name }) => name === 'trial')?.state ?? {}
   if (running && status.podIP) return pass('started')
   const state = describeCause(terminated ?? waiting ?? {})
-  if (
-    state.startsWith('ErrImageNeverPull') ||
-    (state.includes(busybox) && /no such file|not found/.test(state))
-  )
+  if (isImageMissing.test(state) || (state.includes(busybox) && /no such file|not found/.test(state)))
     return { ...warning(`no test image is available: ${state}`), needsOtherImage: true }
   if (terminated) return failure(`the container exited with code ${terminated.exitCode}: ${state}`)
+  // A firewall may drop the connection to the registry. kubelet pulls only after the sandbox has started.
+  const latest = events.findLast(
+    ({ involvedObject }) => involvedObject?.fieldPath === 'spec.containers{trial}',
+  )
+  if (latest?.reason === 'Pulling')
+    return { ...warning('no test image is available: its pull has not finished'), needsOtherImage: true }
   const event = events.findLast(({ type }) => type === 'Warning')
   const why = waiting?.message || !event ? state : describeCause(event)
   return pending(why ? `the pod is not starting: ${why}` : 'kubelet has not reported the pod status')

@@ -8,6 +8,8 @@ export interface SmokeTestImage {
   name: string
   /** Without BusyBox, only pod startup can be tested. */
   hasBusybox: boolean
+  /** Default: `Never`. */
+  pullPolicy?: 'IfNotPresent'
 }
 
 export interface SmokeTestNode {
@@ -42,7 +44,10 @@ export function unhealthyConditions(node: Node): string[] {
 /** The official sandbox image is about 300 KB. Ours includes BusyBox, which puts it above this size. */
 const busyboxBytes = 800_000
 
-function imagesOf(node: Node): SmokeTestImage[] {
+/** The BusyBox of Kubernetes' own node tests (test/e2e_node/image_list.go), in the sandbox image's registry. */
+const upstreamBusybox = `${sandboxImage.split('/')[0]}/e2e-test-images/busybox@sha256:a9155b13325b2abef48e71de77bb8ac015412a566829f621d06bfae5c699b1b9`
+
+function imagesOf(node: Node, mayPull: boolean): SmokeTestImage[] {
   const listed = (node.status?.images ?? []).flatMap(({ names = [], sizeBytes = 0 }) =>
     names.map((name) => ({ name, sizeBytes })),
   )
@@ -51,7 +56,28 @@ function imagesOf(node: Node): SmokeTestImage[] {
   const loaded = { name: busyboxImage, hasBusybox: true }
   const own = sandbox && sandbox.sizeBytes < busyboxBytes ? [] : [{ name, hasBusybox: true }]
   const isLoaded = listed.some((image) => image.name === busyboxImage)
-  return [...(isLoaded ? [loaded, ...own] : [...own, loaded]), { name, hasBusybox: false }]
+  const upstream: SmokeTestImage = {
+    name: upstreamBusybox,
+    hasBusybox: true,
+    ...(mayPull && { pullPolicy: 'IfNotPresent' }),
+  }
+  // A list without the sandbox image is incomplete.
+  const mayHaveUpstream = mayPull || !sandbox || listed.some((image) => image.name === upstreamBusybox)
+  return [
+    ...(isLoaded ? [loaded, ...own] : [...own, loaded]),
+    ...(mayHaveUpstream ? [upstream] : []),
+    { name, hasBusybox: false },
+  ]
+}
+
+/** A node with too many images to list its sandbox image probably has the same one as another node. */
+export function sharingSandboxImages(nodes: readonly SmokeTestNode[]): SmokeTestNode[] {
+  const sandboxOf = ({ images }: SmokeTestNode): string => images.at(-1)?.name ?? sandboxImage
+  const all = [...new Set(nodes.map(sandboxOf))].map((name) => ({ name, hasBusybox: false }))
+  return nodes.map((node) => ({
+    ...node,
+    images: [...node.images, ...all.filter(({ name }) => name !== sandboxOf(node))],
+  }))
 }
 
 function whySkipped(node: Node): string | undefined {
@@ -68,14 +94,14 @@ const kindLabels = [
   'node-role.kubernetes.io/control-plane',
 ]
 
-export function toSmokeTestNode(node: Node): SmokeTestNode {
+export function toSmokeTestNode(node: Node, mayPull = false): SmokeTestNode {
   const leftOut = whySkipped(node)
   return {
     name: node.metadata?.name ?? '',
     kind: JSON.stringify(kindLabels.map((label) => node.metadata?.labels?.[label])),
     taints: (node.spec?.taints ?? []).filter(({ effect }) => effect !== 'PreferNoSchedule'),
     unwell: unhealthyConditions(node),
-    images: imagesOf(node),
+    images: imagesOf(node, mayPull),
     ...(leftOut && { leftOut }),
   }
 }

@@ -70,7 +70,7 @@ export function smokeTestPod({
   const container = {
     name: 'trial',
     image: image.name,
-    imagePullPolicy: 'Never',
+    imagePullPolicy: image.pullPolicy ?? 'Never',
     ...(image.hasBusybox && { command: [busybox, 'sh', '-c', script] }),
     resources: { requests: { cpu: '1m', memory: '8Mi' }, limits: { cpu: '1', memory: '64Mi' } },
     securityContext: {

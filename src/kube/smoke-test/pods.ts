@@ -60,7 +60,7 @@ export async function startPods(
       // With `AlwaysPullImages`, a node would run whatever a registry has under that name.
       const admitted = await api.create<Pod>(`${path}?dryRun=All`, pod)
       const policy = admitted.spec?.containers.find((one) => one.name === 'trial')?.imagePullPolicy
-      if (policy === 'Never') start.pod = await api.create<Pod>(path, pod)
+      if (policy === 'Never' || image.pullPolicy) start.pod = await api.create<Pod>(path, pod)
       else start.finding = warning(`a policy would make the pod pull its image (imagePullPolicy: ${policy})`)
     } catch (error) {
       const found = isUnprepared(messageOf(error))

@@ -3,7 +3,13 @@ import type { Node, Service } from '../api/objects.ts'
 import { type Connections, type Networking, testConnections } from './connections.ts'
 import { type Finding, failure, ofNodes, pass, refusal, type SmokeTestStep, warning } from './findings.ts'
 import { createNamespace, deleteNamespace, pathOf, sweep } from './namespaces.ts'
-import { type SmokeTestNode, toSmokeTestNode, whyNoUntaintedNode, whyUnschedulable } from './nodes.ts'
+import {
+  type SmokeTestNode,
+  sharingSandboxImages,
+  toSmokeTestNode,
+  whyNoUntaintedNode,
+  whyUnschedulable,
+} from './nodes.ts'
 import { smokeTestPriorityClass, smokeTestService } from './objects.ts'
 import { hasBusybox, type PodStart, type SmokeTestContext, startPods } from './pods.ts'
 
@@ -23,6 +29,8 @@ export interface SmokeTestOptions {
   choose(nodes: readonly SmokeTestNode[]): SmokeTestNode[]
   /** Nodes that are known not to start pods, with the reason. */
   leftOut?: ReadonlyMap<string, string>
+  /** Lets nodes without BusyBox pull it. Not for periodic tests, because a hanging pull delays a node's other pulls. */
+  mayPull?: boolean
   limits: SmokeTestTimeouts
   /** Cancels the smoke test. It still cleans up, but its findings are meaningless. */
   signal?: AbortSignal
@@ -39,10 +47,10 @@ export interface SmokeTestResult {
 const maxNamed = 5
 const priorityClasses = '/apis/scheduling.k8s.io/v1/priorityclasses'
 
-async function listNodes(api: KubeApi): Promise<SmokeTestNode[]> {
+async function listNodes(api: KubeApi, mayPull = false): Promise<SmokeTestNode[]> {
   const nodes: SmokeTestNode[] = []
-  await api.each<Node>('/api/v1/nodes', (node) => nodes.push(toSmokeTestNode(node)))
-  return nodes
+  await api.each<Node>('/api/v1/nodes', (node) => nodes.push(toSmokeTestNode(node, mayPull)))
+  return sharingSandboxImages(nodes)
 }
 
 const skipped = (why: string): Connections => {
@@ -148,9 +156,12 @@ const withConditions = ({ node: { unwell }, finding: { result, reason } }: PodSt
   reason: result === 'failed' && unwell.length > 0 ? `${reason} (the node has ${unwell.join(', ')})` : reason,
 })
 
-async function testPods(site: SmokeTestContext, { networking, choose, leftOut, limits }: SmokeTestOptions) {
+async function testPods(
+  site: SmokeTestContext,
+  { networking, choose, leftOut, limits, mayPull }: SmokeTestOptions,
+) {
   const { api, namespace } = site
-  const all = (await listNodes(api)).map((node) => ({
+  const all = (await listNodes(api, mayPull)).map((node) => ({
     ...node,
     leftOut: leftOut?.get(node.name) ?? node.leftOut,
   }))

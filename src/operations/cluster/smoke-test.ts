@@ -53,11 +53,12 @@ export async function smokeTestChecks(
       limits: isPatient ? longTimeouts : shortTimeouts,
       signal: operation.stop,
     }
-    const run = () => withAdminApi(cluster, (api) => runSmokeTest(api, options), apiLimits)
+    const run = (mayPull = false) =>
+      withAdminApi(cluster, (api) => runSmokeTest(api, { ...options, mayPull }), apiLimits)
     const first = await run()
     const lacking = nodes.filter(({ metadata }) => first.withoutBusybox.includes(metadata?.name ?? ''))
-    const isEquipped = await loadBusybox(operation, cluster, lacking)
-    const { findings } = isEquipped ? await run() : first
+    await loadBusybox(operation, cluster, lacking.filter(runsContainerd))
+    const { findings } = lacking.length > 0 && !operation.stop.aborted ? await run(true) : first
     // The built-in metrics-server starts late, or waits for a pod network. Its own check decides if that is a fault.
     const { reason } = findings.namespace
     if (
@@ -83,14 +84,13 @@ async function knownToBeDown(context: ApiContext): Promise<Map<string, string>> 
   )
 }
 
-/**
- * Holdfast's sandbox image has BusyBox, but the official one on existing hosts does not.
- * @returns whether any of these nodes has an image with it now
- */
-async function loadBusybox(operation: Operation, cluster: Cluster, nodes: readonly Node[]): Promise<boolean> {
+const runsContainerd = ({ status }: Node): boolean =>
+  status?.nodeInfo?.containerRuntimeVersion?.startsWith('containerd:') ?? true
+
+/** Holdfast's sandbox image has BusyBox, but the official one on existing hosts does not. */
+async function loadBusybox(operation: Operation, cluster: Cluster, nodes: readonly Node[]): Promise<void> {
   const { home, report, stop } = operation
-  if (nodes.length === 0 || stop.aborted) return false
-  let isLoaded = false
+  if (nodes.length === 0 || stop.aborted) return
   const [{ remoteSoftware }, { loadImage }] = await Promise.all([
     import('../../clouds/software.ts'),
     import('../machines/load-image.ts'),
@@ -104,20 +104,11 @@ async function loadBusybox(operation: Operation, cluster: Cluster, nodes: readon
     try {
       const path = await software.busybox(architecture)
       const only = some.map(({ metadata }) => metadata?.name ?? '')
-      await loadImage(operation, cluster, {
-        source: path,
-        path,
-        isOwn: true,
-        only,
-        onImported: () => {
-          isLoaded = true
-        },
-      })
+      await loadImage(operation, cluster, { source: path, path, isOwn: true, only })
     } catch (error) {
       warn(report, `Cannot load the smoke test image: ${messageOf(error)}`)
     }
   }
-  return isLoaded
 }
 
 /** Tests whether a pod starts on each node. See `tryNodes`. */

@@ -90,3 +90,13 @@ test("the sandbox image is not asked for BusyBox if it is too small, and keeps t
   expect(imagesWith(320_000)).toEqual(['holdfast.dev/busybox:1 true', 'mirror.example/pause:3.9 false'])
   expect(imagesWith(2_600_000)[0]).toBe('mirror.example/pause:3.9 true')
 })
+
+test('a pull that has not finished is no failure', () => {
+  const state = { waiting: { reason: 'ContainerCreating' } }
+  const pod = { spec: { nodeName: 'n' }, status: { containerStatuses: [{ name: 'trial', state }] } }
+  const involvedObject = { fieldPath: 'spec.containers{trial}' }
+  const after = (...reasons: string[]) =>
+    evaluatePod(pod as never, reasons.map((reason) => ({ reason, involvedObject })) as never).result
+
+  expect([after(), after('Pulling'), after('Pulling', 'Pulled')]).toEqual(['failed', 'warning', 'failed'])
+})

@@ -276,3 +276,37 @@ test('an interrupted smoke test cleans up immediately', async () => {
   expect(performance.now() - beganMs).toBeLessThan(limits.startMs / 2)
   expect([...world.objects.keys()]).toEqual([])
 })
+
+/** Nodes that list only their 50 largest images, and have only the sandbox image of a mirror. */
+async function crowdedNodes(onPull: object | undefined) {
+  const { api, world } = await standInApi()
+  const images = Array.from({ length: 50 }, (_, at) => ({ names: [`app:${at}`], sizeBytes: 9e7 }))
+  for (const { status } of world.nodes) Object.assign(status, { images })
+  const present = ['mirror.example/pause:3.9']
+  world.statusOf = ({ spec }) => {
+    const [{ image, imagePullPolicy }] = spec.containers
+    if (present.includes(image)) return undefined
+    if (imagePullPolicy === 'Never') return podWith({ waiting: { reason: 'ErrImageNeverPull' } })
+    if (!onPull) present.push(image)
+    return onPull && podWith({ waiting: onPull })
+  }
+  return { api, world }
+}
+
+test('BusyBox is pulled only on request and by digest, and later tests use it', async () => {
+  const { api, world } = await crowdedNodes(undefined)
+  const pulls = () =>
+    podsOf(world).flatMap(({ spec }) => spec.containers.filter((one) => one.imagePullPolicy !== 'Never'))
+
+  expect((await run(api)).withoutBusybox).toEqual(['a', 'b', 'c'])
+  expect(notPassed(await run(api, { mayPull: true }))).toEqual({})
+  expect(notPassed(await run(api))).toEqual({})
+  expect(pulls().map(({ image }) => image)).toEqual(Array(3).fill(saying(/@sha256:/)))
+})
+
+test('without a registry, a node starts the sandbox image that another node lists', async () => {
+  const { api, world } = await crowdedNodes({ reason: 'ErrImagePull' })
+  Object.assign(world.nodes[2].status, { images: [{ names: ['mirror.example/pause:3.9'], sizeBytes: 3e5 }] })
+
+  expect((await run(api, { mayPull: true })).findings.pods.result).toBe('passed')
+})
