@@ -231,7 +231,7 @@ export const probeRecipe = (arch: Architecture = architecture()): Recipe =>
     'holdfast.dev/probe:1',
   )
 
-/** metrics-server has no official binaries. */
+/** Always built, because metrics-server's releases have binaries but no checksum files. */
 export function metricsServerRecipe(versions: ComponentVersions): Recipe {
   const { metricsServer: version } = versions
   const cost = { processorSeconds: 20, packages: 30 }

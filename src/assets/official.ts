@@ -21,6 +21,23 @@ export const officialSites: OfficialSites = {
   helm: 'https://get.helm.sh',
 }
 
+const cniPlugins = `${officialSites.github}/containernetworking/plugins/releases/download`
+
+/**
+ * SHA-256 by URL. Unlike a published checksum, these also detect a release that was replaced later. Add only values
+ * that another project has recorded; these match Kubespray's checksums.yml.
+ */
+export const pinnedChecksums = new Map([
+  [
+    `${cniPlugins}/v1.9.1/cni-plugins-linux-amd64-v1.9.1.tgz`,
+    'b98f74a0f8522f0a83867178729c1aa70f2158f90c45a2ca8fa791db1c76b303',
+  ],
+  [
+    `${cniPlugins}/v1.9.1/cni-plugins-linux-arm64-v1.9.1.tgz`,
+    '56171987d3947707c3563db2f4001bccaf50fd63468611b9f3cbecb1375ee7ec',
+  ],
+])
+
 /** Applies to each of three attempts. A proxy's first response can take several seconds. */
 const probeTimeoutMs = 10_000
 
@@ -112,14 +129,15 @@ export async function fetchRelease(
   for (const file of release.files) {
     const name = file.path.split('/').at(-1) ?? ''
     const checksumUrl = `${base}/${file.checksumPath}`
-    const sha256 = findChecksum(await downloadText(checksumUrl, options), name)
+    const url = `${base}/${file.path}`
+    const sha256 = pinnedChecksums.get(url) ?? findChecksum(await downloadText(checksumUrl, options), name)
     if (!sha256) {
       throw new HoldfastError('checksum-mismatch', `${checksumUrl} has no SHA-256 for ${name}.`, {
         remedy: 'Check that URL. Holdfast requires a checksum for every download.',
       })
     }
     const downloaded = join(options.downloads, sha256)
-    await downloadFile(`${base}/${file.path}`, downloaded, sha256, options)
+    await downloadFile(url, downloaded, sha256, options)
     used.push(downloaded)
     if (file.programs && /\.t(ar\.)?gz$/.test(name)) await extractBinaries(downloaded, file.programs, dir)
     else await copyFile(downloaded, join(dir, file.programs?.[0] ?? name))

@@ -16,6 +16,9 @@ import { files, serve } from './site.ts'
 const script = `
 import { assetContext, obtainLeaves } from '${join(import.meta.dirname, '../../src/assets/resolve.ts')}'
 import { componentVersions } from '${join(import.meta.dirname, '../../src/assets/versions.ts')}'
+import { pinnedChecksums } from '${join(import.meta.dirname, '../../src/assets/official.ts')}'
+// The proxy serves stand-ins.
+pinnedChecksums.clear()
 const [cache, version] = process.argv.slice(1)
 const report = (event) => event.type === 'warning' && console.log(event.message)
 await obtainLeaves(componentVersions(version), await assetContext({ cache, report })).catch((error) => {

@@ -4,15 +4,19 @@ import type { IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { architecture } from '../../src/assets/architecture.ts'
+import { cniRecipe } from '../../src/assets/catalog.ts'
 import { downloadFile } from '../../src/assets/download.ts'
 import {
   fetchRelease,
   findChecksum,
   githubRelease,
   kubernetesRelease,
+  officialSites,
+  pinnedChecksums,
   probeSites,
 } from '../../src/assets/official.ts'
 import { obtain } from '../../src/assets/recipe.ts'
+import { componentVersions } from '../../src/assets/versions.ts'
 import type { ProgressEvent } from '../../src/base/events.ts'
 import { withoutPasswords } from '../../src/base/system/proxy.ts'
 import { scratch } from './scratch.ts'
@@ -224,4 +228,22 @@ test.for([
   ['empty', '', undefined],
 ] as const)('a checksum file: %s', ([, text, expected]) => {
   expect(findChecksum(text, 'file.tgz')).toBe(expected)
+})
+
+test('a pinned checksum overrides the published one', async () => {
+  const base = await serve(files({ [kubelet]: 'replaced', [`${kubelet}.sha256`]: sha256('replaced') }))
+  const release = kubernetesRelease('1.36.3', `linux/${architecture()}`, ['kubelet'])
+  pinnedChecksums.set(base + kubelet, sha256('the kubelet'))
+
+  const fetching = fetchRelease(release, base, await scratch(), { env, downloads: await scratch() }).finally(
+    () => pinnedChecksums.delete(base + kubelet),
+  )
+
+  await expect(fetching).rejects.toMatchObject({ code: 'checksum-mismatch' })
+})
+
+test.each(['amd64', 'arm64'] as const)('the CNI plugins for %s are pinned', (arch) => {
+  const { release } = cniRecipe(componentVersions('1.36.3', arch))
+
+  expect([...pinnedChecksums.keys()]).toContain(`${officialSites.github}/${release?.files[0]?.path}`)
 })

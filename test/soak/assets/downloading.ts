@@ -19,7 +19,8 @@ const pinned = kubernetes.defaultVersion
 export async function downloadingComputer(version: string, without: readonly string[] = []) {
   await assets()
   const listed = await listAssets({ kubernetesVersion: pinned, cache: home().cache })
-  const published = publishedFor(componentVersions(version))
+  // The checksum of the CNI plugins is pinned, so they come from the cache.
+  const { cni: _, ...published } = publishedFor(componentVersions(version))
   const contents: Record<string, Buffer> = {}
   const cache = join(base, `cache-${version}`)
   for (const { name, path = '', present } of listed) {
