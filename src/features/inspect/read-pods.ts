@@ -1,5 +1,5 @@
 import { isReady, type Pod } from '../../kube/api/objects.ts'
-import { hasEnded, isDaemonSetPod, workloadName } from '../../kube/kubeadm/pod-clients.ts'
+import { hasEnded, isDaemonSetPod, isPodNetwork, workloadName } from '../../kube/kubeadm/pod-clients.ts'
 import { flagsOf, mainContainer, type StaticPod } from '../../kube/kubeadm/static-pod.ts'
 import { controlPlaneComponents, type Facts, type StaticPodFacts } from './facts.ts'
 
@@ -71,12 +71,6 @@ function vipOf({ spec }: Pod): string | undefined {
 /** Excludes the static kube-proxy pods of kops and RKE2, which use the same route as their kubelet. */
 export const isKubeProxy = (pod: Pod): boolean =>
   isDaemonSetPod(pod) && pod.metadata?.labels?.['k8s-app'] === 'kube-proxy'
-
-/** Detects any pod network by its CNI hostPath, through which it installs its plugin or configuration. */
-const isPodNetwork = (pod: Pod): boolean =>
-  isDaemonSetPod(pod) &&
-  !!pod.spec?.hostNetwork &&
-  (pod.spec.volumes ?? []).some(({ hostPath }) => /\/cni(\/|$)/.test(hostPath?.path ?? ''))
 
 function addClient({ clients }: PodFacts, pod: Pod, node: string): void {
   const { metadata: { namespace = '', labels = {}, ownerReferences = [] } = {}, spec, status } = pod

@@ -162,6 +162,12 @@ export const writesCniFiles = (pod: Pod): boolean =>
 export const isDaemonSetPod = ({ metadata }: Pod): boolean =>
   metadata?.ownerReferences?.[0]?.kind === 'DaemonSet'
 
+/** Detects any pod network by its CNI hostPath, through which it installs its plugin or configuration. */
+export const isPodNetwork = (pod: Pod): boolean =>
+  isDaemonSetPod(pod) &&
+  !!pod.spec?.hostNetwork &&
+  (pod.spec.volumes ?? []).some(({ hostPath }) => /\/cni(\/|$)/.test(hostPath?.path ?? ''))
+
 /** Undefined unless the pod is a control plane static pod. */
 export const componentOf = ({ metadata, spec }: Pod): Component | undefined =>
   metadata?.namespace === 'kube-system' && metadata.ownerReferences?.[0]?.kind === 'Node'

@@ -4,9 +4,10 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { localHost } from '../../../src/base/exec/local.ts'
 import { nameInPods } from '../../../src/control-plane/kubeadm/agent/endpoint.ts'
+import { podNetworkEndpoint } from '../../../src/control-plane/kubeadm/checks/pod-network.ts'
 import { addressIn } from '../../../src/control-plane/kubeadm/host/hosts-file.ts'
 import { withRunningSettings } from '../../../src/control-plane/kubeadm/observe/api-clients.ts'
-import { clientProblems } from '../../../src/control-plane/kubeadm/preflight/api-clients.ts'
+import { changeOf, clientProblems } from '../../../src/control-plane/kubeadm/preflight/api-clients.ts'
 import { refusals } from '../../../src/control-plane/kubeadm/preflight/cluster.ts'
 import { restartDaemonSetPods } from '../../../src/control-plane/kubeadm/steps/restart-daemonsets.ts'
 import { apiRoute, certificateNames } from '../../../src/core/plan/api-route.ts'
@@ -345,4 +346,70 @@ test("running pods on the host's network follow the endpoint's name; others and 
   expect(readFileSync(fileOf('other'), 'utf8')).toBe(texts.other)
   await nameInPods(folder, name, undefined)
   expect(readFileSync(fileOf('host'), 'utf8')).toBe(texts.host.replace(`127.0.0.1 ${name}\n`, ''))
+})
+
+describe('a pod network that depends on one host', () => {
+  const volumes = [
+    { name: 'cni', hostPath: { path: '/etc/cni/net.d' } },
+    { name: 'own', hostPath: { path: '/var/lib/kube-router/kubeconfig' } },
+  ]
+  function network(owner: string, container: object, outputs = {}): World {
+    const pods = pod(container, { volumes })
+    pods.metadata.ownerReferences[0].name = owner
+    return { objects: { pods }, outputs }
+  }
+  const cilium = (host: string, outputs = {}) => network('cilium', variable(host), outputs)
+
+  /** What `validate` says, and what adding a spare says. */
+  async function warnings(world: World, existing?: object): Promise<string[]> {
+    const observed = converted(world)
+    observed.endpoint = { ...observed.endpoint, existing }
+    const change = changeOf(observed, [...'abc'], undefined, [{ action: 'prepare-spares', nodes: ['d'] }])
+    const checked = await podNetworkEndpoint(accessTo(world), observed, { spec: {} })
+    return [checked?.reason ?? '', said(await clientProblems(accessTo(world), observed, change))]
+  }
+  const both = (text: string) => Array(2).fill(expect.stringContaining(text))
+
+  test.each<[string, World, string]>([
+    ['Cilium', cilium(first), `k8sServiceHost=${name},k8sServicePort=6443`],
+    ['by a DNS name', cilium('k8s.example.com', { getent: `${first} STREAM` }), 'k8sServiceHost'],
+    ['Calico', network('calico-node', variable('b')), `kubernetesServiceEndpoint.host=${name}`],
+    [
+      "kube-router, with a host's kubeconfig",
+      network(
+        'kube-router',
+        { volumeMounts: [{ name: 'own', mountPath: '/kubeconfig' }] },
+        { grep: `/var/lib/kube-router/kubeconfig: server: https://${first}:6443` },
+      ),
+      `https://${name}:6443`,
+    ],
+  ])('is reported: %s', async (_, world, remedy) => {
+    expect(await warnings(world)).toEqual(both(remedy))
+  })
+
+  test.each([name, '127.0.0.1', '10.0.0.4', '10.0.0.100'])('is not reported for %s', async (host) => {
+    expect(await warnings(cilium(host))).toEqual(['', ''])
+  })
+
+  test('is still reported after that master was replaced', async () => {
+    const [checked] = await warnings({
+      ...cilium(first),
+      nodes: { a: { member: undefined, unreachable: 'down' } },
+    })
+
+    expect(checked).toContain('depends on a')
+  })
+
+  test("is pointed at the cluster's own endpoint, if it keeps one", async () => {
+    const existing = { host: 'k8s.example.com', port: 8443 }
+
+    expect(await warnings(cilium(first), existing)).toEqual(
+      both('k8sServiceHost=k8s.example.com,k8sServicePort=8443'),
+    )
+    expect(await warnings(cilium(existing.host, { getent: first }), existing)).toEqual(['', ''])
+  })
+
+  test('is not reported while the cluster has only one master', async () => {
+    expect(await podNetworkEndpoint(accessTo(cilium(first)), seenWith({}), { spec: {} })).toBeUndefined()
+  })
 })

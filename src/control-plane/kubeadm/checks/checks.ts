@@ -20,6 +20,7 @@ import type { ObservedCluster } from '../observe/observe.ts'
 import { redirects, sharedAddressErrors } from './balancer.ts'
 import { commonChecks } from './common.ts'
 import * as check from './observed.ts'
+import { podNetworkEndpoint } from './pod-network.ts'
 import { splitBrainProblems } from './split-brain.ts'
 
 /** Runs the health checks for a cluster on existing hosts, through one of its masters. See `Upkeep.check`. */
@@ -57,6 +58,11 @@ export async function checkHosts(
     ['masters', 'Masters are fully configured', check.conversion(observed, cluster)],
     ['balancer', 'The load balancer routes to the API', balancer],
     ['redirect', 'Master addresses fail over to other apiservers', await redirects(access, observed)],
+    [
+      'pod-network-endpoint',
+      'The pod network survives the loss of a master',
+      isThorough ? await podNetworkEndpoint(access, observed, cluster) : undefined,
+    ],
     ['stopped', 'All components are running', check.stoppedComponents(observed)],
     ['unfinished', 'No change is left unfinished', check.unfinished(observed)],
     ['rotation', 'No key rotation is unfinished', check.rotation(observed)],

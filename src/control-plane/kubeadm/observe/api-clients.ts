@@ -1,6 +1,7 @@
 import { isIP } from 'node:net'
 import type { Host } from '../../../base/exec/host.ts'
-import { mapLimit } from '../../../base/pool.ts'
+import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
+import type { Endpoint } from '../../../core/plan/host-node.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
 import type { ConfigMap, Pod, Secret } from '../../../kube/api/objects.ts'
 import {
@@ -13,6 +14,8 @@ import {
   settingsOf,
   sourcesOf,
 } from '../../../kube/kubeadm/pod-clients.ts'
+import { isOwnName } from './endpoint-choice.ts'
+import type { ObservedCluster } from './observe.ts'
 
 /** Finds workloads that are configured with their own API address. Changes nothing. */
 
@@ -57,9 +60,9 @@ function essenceOf({ metadata, spec, status }: Pod): Pod {
   }
 }
 
-async function listPods(api: ClientReader): Promise<Pod[]> {
+async function listPods(api: ClientReader, isWanted: (pod: Pod) => boolean): Promise<Pod[]> {
   const pods: Pod[] = []
-  await api.each<Pod>('/api/v1/pods', (pod) => hasEnded(pod) || pods.push(essenceOf(pod)))
+  await api.each<Pod>('/api/v1/pods', (pod) => hasEnded(pod) || !isWanted(pod) || pods.push(essenceOf(pod)))
   for (const path of workloadPaths)
     await api.each<Workload>(`/apis/${path}`, ({ metadata: { name = '', namespace = '' } = {}, spec }) => {
       const template = (spec?.jobTemplate?.spec ?? spec)?.template
@@ -70,7 +73,7 @@ async function listPods(api: ClientReader): Promise<Pod[]> {
         essenceOf({ ...template, metadata: { ...template?.metadata, name, namespace, ownerReferences } }),
       )
     })
-  return pods
+  return pods.filter(isWanted)
 }
 
 const pathOf = ({ metadata }: Pod, { kind, name }: Source): string =>
@@ -91,8 +94,12 @@ async function readEntries(api: ClientReader, path: string, port: number): Promi
 }
 
 /** Every pod and template, with the settings visible through the API. Only hostnames are returned from Secrets. */
-export async function readApiClients(api: ClientReader, port: number): Promise<ApiClient[]> {
-  const pods = await listPods(api)
+export async function readApiClients(
+  api: ClientReader,
+  port: number,
+  isWanted: (pod: Pod) => boolean = () => true,
+): Promise<ApiClient[]> {
+  const pods = await listPods(api, isWanted)
   const paths = [...new Set(pods.flatMap((pod) => sourcesOf(pod).map((source) => pathOf(pod, source))))]
   const entries = new Map(
     await mapLimit(
@@ -157,11 +164,70 @@ export interface Resolved {
   inDns: string[]
 }
 
-export async function resolveOn(host: Host, name: string): Promise<Resolved> {
+async function resolveOn(host: Host, name: string): Promise<Resolved> {
   const ask = async (...options: string[]): Promise<string[]> => {
     const { stdout } = await host.run(['sh', '-c', 'getent "$@" || :', 'sh', ...options, 'ahostsv4', name])
     return [...new Set(stdout.split(/\s+/).filter((word) => isIP(word) !== 0))]
   }
   const [onHost, inDns] = await Promise.all([ask(), ask('--service=dns')])
   return { onHost, inDns }
+}
+
+export interface ClientHosts {
+  hostOf(name: string, address: string): Host
+  api(): Promise<ClientReader>
+}
+
+export async function withRunning(
+  { hostOf }: ClientHosts,
+  { nodes, endpoint }: ObservedCluster,
+  clients: readonly ApiClient[],
+): Promise<ApiClient[]> {
+  const groups = [...Map.groupBy(clients, ({ pod }) => pod.spec?.nodeName)]
+  const found = await mapLimit(groups, hostsAtOnce, async ([name, some]) => {
+    const node = nodes.find((one) => one.name === name && !one.unreachable)
+    return node ? withRunningSettings(hostOf(node.name, node.internalIp), some, endpoint.port) : some
+  })
+  return found.flat()
+}
+
+/** Clients accept an apiserver only under the names in its certificate. */
+export async function resolveNames(
+  { hostOf }: ClientHosts,
+  { nodes }: ObservedCluster,
+  masters: readonly string[],
+  clients: readonly ApiClient[],
+): Promise<Map<string, Resolved>> {
+  const certified = nodes
+    .flatMap(({ certificateNames }) => certificateNames)
+    .map((name) => name.toLowerCase())
+  const isCertified = (name: string): boolean =>
+    certified.includes(name) || certified.includes(name.replace(/^[^.]+/, '*'))
+  const isKnown = (name: string): boolean =>
+    isIP(name) !== 0 ||
+    isOwnName(name) ||
+    /^(localhost$|kubernetes(\.default|$))/.test(name) ||
+    nodes.some((node) => node.name === name)
+  const names = new Set(clients.flatMap(({ settings }) => settings.flatMap(({ hosts }) => hosts)))
+  const node = nodes.find(({ name, unreachable }) => masters.includes(name) && !unreachable)
+  const resolved = new Map<string, Resolved>()
+  for (const name of names)
+    if (node && isCertified(name) && !isKnown(name))
+      resolved.set(name, await resolveOn(hostOf(node.name, node.internalIp), name))
+  return resolved
+}
+
+/** The addresses that a host name resolves to for this pod. An unknown name is returned as it is. */
+export function addressesFor(
+  { spec }: Pod,
+  host: string,
+  endpoint: Endpoint,
+  names: ReadonlyMap<string, Resolved>,
+): string[] {
+  // Holdfast keeps that name up to date in such pods.
+  if (host === endpoint.name && !endpoint.existing && spec?.hostNetwork) return [host]
+  const aliases = (spec?.hostAliases ?? []).filter(({ hostnames }) => hostnames?.includes(host))
+  if (aliases.length > 0) return aliases.map(({ ip }) => ip)
+  const found = names.get(host)?.[spec?.hostNetwork ? 'onHost' : 'inDns'] ?? []
+  return found.length > 0 ? found : [host]
 }

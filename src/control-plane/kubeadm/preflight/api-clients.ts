@@ -1,27 +1,27 @@
-import { isIP } from 'node:net'
 import { error, messageOf, type Problem, warning, withoutRepeats } from '../../../base/errors.ts'
-import type { Host } from '../../../base/exec/host.ts'
-import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
-import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
+import { type HostNode, hostPortOf, isMaster } from '../../../core/plan/host-node.ts'
 import type { Pod } from '../../../kube/api/objects.ts'
 import {
   componentOf,
   isDaemonSetPod,
   isMasterOnly,
+  isPodNetwork,
   reusesKubeconfig,
   workloadName,
 } from '../../../kube/kubeadm/pod-clients.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
 import type { BalancerSpec } from '../../../spec/types.ts'
+import { pinnedNode, podNetworkRemedy } from '../checks/pod-network.ts'
 import { addressesOf } from '../host/facts.ts'
 import {
   type ApiClient,
-  type ClientReader,
+  addressesFor,
+  type ClientHosts,
   type Resolved,
   readApiClients,
-  resolveOn,
-  withRunningSettings,
+  resolveNames,
+  withRunning,
 } from '../observe/api-clients.ts'
 import { isOwnName } from '../observe/endpoint-choice.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -38,35 +38,30 @@ export interface ApiChange {
   balanced: readonly string[]
   /** Whether the node and kube-proxy kubeconfigs get the endpoint name, or their previous server. */
   kubeconfigs?: 'endpoint' | 'former' | undefined
-  /** Masters are joining, so a client pinned to a single master deserves a warning. */
+  /** Masters or spares are joining, so a client pinned to a single master deserves a warning. */
   grows?: boolean
 }
 
 /** What these steps of a conversion change. Pure. */
 export function changeOf(
-  { nodes, usingOldAddress }: ObservedCluster,
+  { nodes, usingOldAddress, endpoint }: ObservedCluster,
   wanted: readonly string[],
   balancer: BalancerSpec | undefined,
   steps: readonly ConvertStep[],
 ): ApiChange {
-  const shared = sharedAddress(balancer, nodes)
+  const shared = endpoint.existing?.host ?? sharedAddress(balancer, nodes)
   return {
     masters: wanted,
     shared,
     balanced: shared ? [] : nodes.map(({ name }) => name),
     kubeconfigs: usingOldAddress.some((user) => user !== 'kubeadm') ? 'endpoint' : undefined,
-    grows: nodesIn(steps, 'add-members', 'start-masters').length > 0,
+    grows: nodesIn(steps, 'add-members', 'start-masters', 'prepare-spares').length > 0,
   }
-}
-
-interface Hosts {
-  hostOf(name: string, address: string): Host
-  api(): Promise<ClientReader>
 }
 
 /** Changes nothing. */
 export async function clientProblems(
-  access: Hosts,
+  access: ClientHosts,
   observed: ObservedCluster,
   change: ApiChange,
 ): Promise<Problem[]> {
@@ -75,8 +70,11 @@ export async function clientProblems(
   if (!losesAny && !change.kubeconfigs && !change.grows) return []
   try {
     const declared = await readApiClients(await access.api(), observed.endpoint.port)
-    const clients = losesAny ? await withRunning(access, observed, declared) : declared
-    const names = losesAny ? await resolveNames(access, observed, change, clients) : new Map()
+    // Looking on the nodes is slow, so it is limited to the pod network unless an address is lost.
+    const isExamined = ({ pod }: ApiClient): boolean => losesAny || isPodNetwork(pod)
+    const examined = await withRunning(access, observed, declared.filter(isExamined))
+    const names = await resolveNames(access, observed, change.masters, examined)
+    const clients = [...examined, ...declared.filter((client) => !isExamined(client))]
     return evaluateClients(observed, change, clients, names)
   } catch (failure) {
     return [
@@ -87,45 +85,6 @@ export async function clientProblems(
       ),
     ]
   }
-}
-
-async function withRunning(
-  { hostOf }: Hosts,
-  { nodes, endpoint }: ObservedCluster,
-  clients: readonly ApiClient[],
-): Promise<ApiClient[]> {
-  const groups = [...Map.groupBy(clients, ({ pod }) => pod.spec?.nodeName)]
-  const found = await mapLimit(groups, hostsAtOnce, async ([name, some]) => {
-    const node = nodes.find((one) => one.name === name && !one.unreachable)
-    return node ? withRunningSettings(hostOf(node.name, node.internalIp), some, endpoint.port) : some
-  })
-  return found.flat()
-}
-
-/** Clients accept an apiserver only under the names in its certificate. */
-async function resolveNames(
-  { hostOf }: Hosts,
-  { nodes }: ObservedCluster,
-  { masters }: ApiChange,
-  clients: readonly ApiClient[],
-): Promise<Map<string, Resolved>> {
-  const certified = nodes
-    .flatMap(({ certificateNames }) => certificateNames)
-    .map((name) => name.toLowerCase())
-  const isCertified = (name: string): boolean =>
-    certified.includes(name) || certified.includes(name.replace(/^[^.]+/, '*'))
-  const isKnown = (name: string): boolean =>
-    isIP(name) !== 0 ||
-    isOwnName(name) ||
-    /^(localhost$|kubernetes(\.default|$))/.test(name) ||
-    nodes.some((node) => node.name === name)
-  const names = new Set(clients.flatMap(({ settings }) => settings.flatMap(({ hosts }) => hosts)))
-  const node = nodes.find(({ name, unreachable }) => masters.includes(name) && !unreachable)
-  const resolved = new Map<string, Resolved>()
-  for (const name of names)
-    if (node && isCertified(name) && !isKnown(name))
-      resolved.set(name, await resolveOn(hostOf(node.name, node.internalIp), name))
-  return resolved
 }
 
 interface Loss {
@@ -173,9 +132,6 @@ function evaluateClients(
 ): Problem[] {
   const { nodes, endpoint } = observed
   const losses = lossesOf(observed, change)
-  const masters = nodes
-    .filter(isMaster)
-    .flatMap(({ name, address, internalIp }) => [name, address, internalIp])
   const lossAt = ({ spec }: Pod, address: string): Loss | undefined => {
     if (!isLoopback(address)) return losses.get(address)
     const node = nodes.find(({ name }) => name === spec?.nodeName)
@@ -183,14 +139,16 @@ function evaluateClients(
       ? { why: `nothing will listen there on ${node.name}` }
       : undefined
   }
-  const remedy = `Use ${change.shared ? `${change.shared}, or ` : 'a load balancer address (see --balancer), or '}${endpoint.name} with hostNetwork`
+  const remedy = endpoint.existing
+    ? `Use ${hostPortOf(endpoint)}`
+    : `Use ${change.shared ? `${change.shared}, or ` : 'a load balancer address (see --balancer), or '}${endpoint.name} with hostNetwork`
   const problems = clients.flatMap(({ pod, settings }) => {
     const name = workloadName(pod)
     // In apiserver flags, such as the token issuer, a master's address is only an identifier.
     if (componentOf(pod) === 'kube-apiserver') return []
     if (isMasterOnly(pod) && pod.spec?.nodeName && !change.masters.includes(pod.spec.nodeName)) return []
     const pinned = settings.flatMap(({ where, hosts }) => {
-      const addresses = hosts.flatMap((host) => addressesFor(pod, host, endpoint.name, names))
+      const addresses = hosts.flatMap((host) => addressesFor(pod, host, endpoint, names))
       const lost = addresses.map((address) => lossAt(pod, address))
       const [loss] = lost
       const uses = `${name} reaches the API at ${hosts.join(', ')} (${where})`
@@ -202,29 +160,17 @@ function evaluateClients(
             ? `Point it at ${change.masters.join(' or ')} first, and restart its pods.`
             : `${remedy}, and restart its pods. If that address does not work yet, first run \`convert\` without removing a master or load balancer. If a name or address can move to another master, move it instead.`,
         )
-      const isOwnMaster = hosts.includes(pod.status?.hostIP ?? '') && isMasterOnly(pod)
-      if (!change.grows || isOwnMaster || hosts.length > 1 || !masters.includes(hosts[0] ?? '')) return []
-      return warning(name, `${uses}, so it still depends on that host`, `${remedy} afterwards.`)
+      const node = change.grows && pinnedNode(observed, pod, hosts, names)
+      if (!node || !(isMaster(node) || isPodNetwork(pod))) return []
+      const how = isPodNetwork(pod)
+        ? `Do this afterwards: ${podNetworkRemedy(observed, pod, change.shared)}.`
+        : `${remedy} afterwards.`
+      return warning(name, `${uses}, so it still depends on that host`, how)
     })
     return [...pinned, ...sharedKubeconfigProblems(pod, endpoint.name, change)]
   })
   // Report each workload once, not once per pod.
   return withoutRepeats(problems)
-}
-
-/** The addresses that a host name resolves to for this pod. An unknown name is returned as it is. */
-function addressesFor(
-  { spec }: Pod,
-  host: string,
-  endpoint: string,
-  names: ReadonlyMap<string, Resolved>,
-): string[] {
-  // Holdfast keeps that name up to date in such pods.
-  if (host === endpoint && spec?.hostNetwork) return [host]
-  const aliases = (spec?.hostAliases ?? []).filter(({ hostnames }) => hostnames?.includes(host))
-  if (aliases.length > 0) return aliases.map(({ ip }) => ip)
-  const found = names.get(host)?.[spec?.hostNetwork ? 'onHost' : 'inDns'] ?? []
-  return found.length > 0 ? found : [host]
 }
 
 /** A client reads its kubeconfig only at startup. */
