@@ -194,7 +194,9 @@ export function withBalancer({ cluster, groups }: Declaration, balancer: Balance
       [],
       'You can only choose one for clusters on existing hosts.',
     )
-  return { cluster: { ...cluster, spec: { ...cluster.spec, balancer } }, groups }
+  const { redirect } = cluster.spec.balancer ?? {}
+  const spec = { ...cluster.spec, balancer: { ...(redirect === false && { redirect }), ...balancer } }
+  return { cluster: { ...cluster, spec }, groups }
 }
 
 export const withoutHost = (declaration: Declaration, name: string): Declaration =>

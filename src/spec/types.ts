@@ -88,6 +88,8 @@ export interface BalancerSpec {
   address?: string
   /** Only for `nginx`: the name of the host that runs it. */
   host?: string
+  /** Whether a master's load balancer also takes the connections of outside clients. Default: true. */
+  redirect?: boolean
 }
 
 /** An existing machine that is reached over SSH. */

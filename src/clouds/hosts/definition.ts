@@ -67,6 +67,14 @@ const fields = {
       }),
       address: text('external and vip: an IPv4 address.').optional(),
       host: text('nginx: the name of a host that is not a master.').optional(),
+      redirect: z
+        .boolean()
+        .meta({
+          description:
+            "Whether outside clients of a master's address fail over while its apiserver is down. Audit logs then lose their addresses.",
+          default: true,
+        })
+        .optional(),
     })
     .meta({
       description:

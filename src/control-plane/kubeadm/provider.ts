@@ -51,8 +51,10 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
 
   function access({ metadata, spec }: ClusterSpec, failsFast = false): Access {
     const options = cloud.ssh?.(metadata.name) ?? context
-    const key = JSON.stringify([metadata.name, spec.hosts, failsFast])
-    const found = accesses.get(key) ?? openAccess(metadata.name, spec.hosts ?? [], { ...options, failsFast })
+    const hasBalancer = spec.balancer !== undefined
+    const key = JSON.stringify([metadata.name, spec.hosts, failsFast, hasBalancer])
+    const found =
+      accesses.get(key) ?? openAccess(metadata.name, spec.hosts ?? [], { ...options, failsFast, hasBalancer })
     accesses.set(key, found)
     return found
   }

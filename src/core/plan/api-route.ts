@@ -12,6 +12,8 @@ export interface ApiRoute {
   targets: readonly string[]
   /** How it serves the API to other nodes. */
   gateway?: Gateway
+  /** Outside clients bypass its load balancer. */
+  skipsRedirect?: true
 }
 
 /** A master's load balancer reaches the local apiserver here, because it listens on the host's main address itself. */
@@ -42,6 +44,7 @@ export function apiRoute(
     return {
       address: node.address,
       targets: [ownApiserver, ...others].sort(),
+      ...(balancer?.redirect === false && { skipsRedirect: true }),
       ...(balancer?.kind === 'vip' && shared
         ? { gateway: { kind: 'vip', address: shared, masters: others.sort() } }
         : {}),
@@ -63,7 +66,8 @@ export function apiRoute(
 const gatewayText = (gateway: Gateway | undefined): string =>
   gateway ? [gateway.kind, gateway.address, ...gateway.masters].join() : ''
 
-export const hasRoute = (node: HostNode, { address, targets, gateway }: ApiRoute): boolean =>
+export const hasRoute = (node: HostNode, { address, targets, gateway, skipsRedirect }: ApiRoute): boolean =>
+  node.skipsRedirect === skipsRedirect &&
   node.endpointAddress === address &&
   node.targets.join() === targets.join() &&
   gatewayText(node.gateway) === gatewayText(gateway)
@@ -76,19 +80,22 @@ export function turnOf(node: HostNode, route: ApiRoute): (typeof turns)[number] 
   return node.gateway ? 3 : 2
 }
 
-/** Names that every apiserver's certificate needs, because clients may reach any of them by any address. */
+/** Names that every apiserver's certificate needs, because Holdfast routes clients to any of them by any address. */
 export const certificateNames = (
   { endpoint, nodes }: Pick<HostsCluster, 'endpoint' | 'nodes'>,
   wanted: readonly string[],
   balancer?: BalancerSpec,
-): readonly string[] => [
-  endpoint.name,
-  loopback,
-  ...nodes
-    .filter(({ name, member, isInPool }) => wanted.includes(name) || member || isInPool)
-    .map(({ address }) => address),
-  ...[sharedAddress(balancer, nodes)].filter((address) => address !== undefined),
-]
+): readonly string[] =>
+  endpoint.existing
+    ? []
+    : [
+        endpoint.name,
+        loopback,
+        ...nodes
+          .filter(({ name, member, isInPool }) => wanted.includes(name) || member || isInPool)
+          .map(({ address }) => address),
+        ...[sharedAddress(balancer, nodes)].filter((address) => address !== undefined),
+      ]
 
 /**
  * The SANs of a new certificate: the required names, plus all those in the masters' current certificates. kubeadm's

@@ -11,7 +11,6 @@ import {
   hasControlPlane,
   hasTraces,
   isMaster,
-  isWholeMaster,
   taintsNewMasters,
 } from './host-node.ts'
 
@@ -92,6 +91,7 @@ export function planConversion(
     })
   const misrouted = nodes.filter(
     (node) =>
+      !endpoint.existing &&
       !node.unreachable &&
       (node.isInPool || !leaving.includes(node)) &&
       !hasRoute(node, apiRoute(node, nodes, wanted, balancer)),
@@ -103,7 +103,7 @@ export function planConversion(
       where: `${endpoint.name} on ${listed(misrouted)}`,
       reason: reasons[balancer?.kind ?? 'per-node'],
     })
-  if (cluster.usingOldAddress.length > 0)
+  if (!endpoint.existing && cluster.usingOldAddress.length > 0)
     add({
       action: 'use-endpoint',
       nodes: [],
@@ -134,8 +134,9 @@ export function planConversion(
       reason: 'each joins as a learner and is promoted once it has caught up',
     })
   }
-  const unfinished = nodes.filter((node) => wanted.includes(node.name) && !isWholeMaster(node))
-  const starting = unfinished.filter((node) => joining.includes(node) || !node.isMarked)
+  const starting = nodes.filter(
+    (node) => wanted.includes(node.name) && (joining.includes(node) || !node.isMarked),
+  )
   if (starting.length > 0)
     add({
       action: 'start-masters',
@@ -152,7 +153,7 @@ export function planConversion(
       !leaving.some(({ name }) => name === node.name) &&
       !hasRoute(node, apiRoute(node, grown, wanted, balancer)),
   )
-  if (joining.length > 0 && outdated.length > 0)
+  if (!endpoint.existing && joining.length > 0 && outdated.length > 0)
     add({
       action: 'name-endpoint',
       nodes: named(outdated),
@@ -160,12 +161,14 @@ export function planConversion(
       reason: `backends: ${wanted.join(', ')}`,
     })
   for (const node of leaving.filter((one) => !one.unreachable && !first.includes(one)).reverse()) retire(node)
+  // With an existing endpoint, this is the only step that updates kubeadm's configuration.
+  const isUnconfigured = endpoint.existing && cluster.usingOldAddress.includes('kubeadm')
   const unguarded = nodes.filter(
     (node) =>
       !node.unreachable &&
       wanted.includes(node.name) &&
       !forcing.includes(node) &&
-      (joining.includes(node) || !node.isGuarded || node.canBootstrapEtcd),
+      (joining.includes(node) || !node.isGuarded || node.canBootstrapEtcd || isUnconfigured),
   )
   const founders = unguarded.filter((node) => node.canBootstrapEtcd && !voteless.includes(node))
   const outage = wanted.length === 1 ? ', interrupting the API' : ''
@@ -240,12 +243,12 @@ export function conversionProblems(
     problems.push(
       error(`${wanted.length} masters are no safer than ${Math.max(1, wanted.length - 1)}`, 'Use 1, 3 or 5.'),
     )
-  for (const { name, unreachable } of nodes)
+  for (const { name, unreachable, sshRemedy = 'Repair it.' } of nodes)
     if (unreachable && wanted.includes(name))
       problems.push(
         error(
           `${name} cannot be reached: ${unreachable}`,
-          'Repair it, or choose another host with `holdfast host convert --masters`.',
+          `${sshRemedy} Or choose another host with \`holdfast host convert --masters\`.`,
         ),
       )
   const voters = nodes.filter(({ member }) => member === 'voter')

@@ -1,11 +1,23 @@
 /** The control plane state of a kubeadm cluster on existing hosts. */
 export interface HostsCluster {
-  /** The name and port that every node uses for the API. */
-  endpoint: { name: string; port: number }
+  endpoint: Endpoint
   /** What still uses another address for the API: `cluster-info`, `kube-proxy`, nodes. */
   usingOldAddress: readonly string[]
   nodes: readonly HostNode[]
 }
+
+export interface Endpoint {
+  /** The name that Holdfast routes to the API on every node, unless `existing` is set. */
+  name: string
+  /** The apiservers' port. */
+  port: number
+  /** The administrator's own VIP or load balancer, if the cluster keeps it. Holdfast then manages no routes. */
+  existing?: { host: string; port: number }
+}
+
+/** The value of kubeadm's `controlPlaneEndpoint`. */
+export const hostPortOf = ({ name, port, existing }: Endpoint): string =>
+  existing ? `${existing.host}:${existing.port}` : `${name}:${port}`
 
 /** How a node serves the API to the others: masters share a virtual IP with keepalived, or a host runs nginx. */
 export interface Gateway {
@@ -22,6 +34,8 @@ export interface HostNode {
   /** What its kubelet reports, which may be in another network. */
   internalIp: string
   unreachable?: string
+  /** How to fix the SSH error in `unreachable`. */
+  sshRemedy?: string
   /** Why Kubernetes does not consider it ready. */
   notReady?: string
   /** Its etcd member. `unstarted` has been added, but has never run. */
@@ -57,6 +71,8 @@ export interface HostNode {
   endpointAddress?: string
   /** The apiserver addresses behind its own load balancer; empty if it has none. */
   targets: readonly string[]
+  /** Outside clients bypass its load balancer. */
+  skipsRedirect?: true
   /** Other nodes reach the API through it. */
   gateway?: Gateway
   /** Does not start etcd if its data is missing. */
@@ -81,9 +97,6 @@ export const masterManifests = [
 /** Votes and has all static pods of a master. */
 export const hasControlPlane = (node: HostNode): boolean =>
   node.member === 'voter' && masterManifests.every((name) => node.manifests.includes(name))
-
-export const isWholeMaster = (node: HostNode): boolean =>
-  hasControlPlane(node) && node.isMarked && node.endpointAddress !== undefined
 
 /** Runs an apiserver and votes, even if Holdfast has not changed anything yet. */
 export const isMaster = (node: HostNode): boolean =>

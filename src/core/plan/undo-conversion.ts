@@ -46,7 +46,9 @@ export function planUndo(nodes: readonly HostNode[], masters: readonly string[])
       'restore-endpoint',
       reached,
       `control plane endpoint on ${names}`,
-      'restores the original, and removes the load balancers',
+      nodes.some(({ targets }) => targets.length > 0)
+        ? 'restores the original, and removes the load balancers'
+        : 'restores the original kubeadm configuration',
     ),
     ...leaving.map((node) => {
       if (node.member === 'voter') voters -= 1

@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../base/errors.ts'
 import { parseKubernetesYaml, stringifyKubernetesYaml } from '../../base/kubernetes-yaml.ts'
+import { type Endpoint, hostPortOf } from '../../core/plan/host-node.ts'
 import type { Component } from './static-pod.ts'
 
 interface Argument {
@@ -84,7 +85,7 @@ export const writeClusterConfiguration = (configuration: ClusterConfiguration): 
  */
 export function withMasters(
   configuration: ClusterConfiguration,
-  endpoint: { name: string; port: number },
+  endpoint: Endpoint,
   names: readonly string[],
 ): ClusterConfiguration {
   const { apiServer, etcd } = configuration
@@ -92,8 +93,8 @@ export function withMasters(
   const others = (etcd?.local?.extraArgs ?? []).filter(({ name }) => name !== existing.name)
   return {
     ...configuration,
-    controlPlaneEndpoint: `${endpoint.name}:${endpoint.port}`,
-    apiServer: { ...apiServer, certSANs: [...known, ...names.filter((name) => !known.includes(name))] },
+    ...(!endpoint.existing && { controlPlaneEndpoint: hostPortOf(endpoint) }),
+    ...(names.length > 0 && { apiServer: { ...apiServer, certSANs: [...new Set([...known, ...names])] } }),
     etcd: { ...etcd, local: { ...etcd?.local, extraArgs: [...others, existing] } },
   }
 }
@@ -101,9 +102,9 @@ export function withMasters(
 /** Whether `withMasters` has been applied, so that later kubeadm operations preserve its settings. */
 export const isConfiguredForHa = (
   { controlPlaneEndpoint, etcd }: ClusterConfiguration,
-  { name, port }: { name: string; port: number },
+  endpoint: Endpoint,
 ): boolean =>
-  controlPlaneEndpoint === `${name}:${port}` &&
+  (endpoint.existing !== undefined || controlPlaneEndpoint === hostPortOf(endpoint)) &&
   etcd?.local?.extraArgs?.findLast((argument) => argument.name === existing.name)?.value === existing.value
 
 const existing: Argument = { name: 'initial-cluster-state', value: 'existing' }

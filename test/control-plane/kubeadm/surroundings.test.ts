@@ -51,10 +51,8 @@ test("an administrator's load balancer must not have our ports", () => {
   const { ports } = factsWith({ ports: '127.0.0.1:6443\n*:16443' })
   const observed = seenWith({ facts: { a: { ports }, b: { ports }, d: { ports } } })
 
-  expect(said(portProblems(observed, [...'abc']))).toMatch(
-    /on a .* 16443.*\n.*on b .* 6443.*\n.*on d .* 6443/,
-  )
-  expect(portProblems(observed, [...'abc'], { kind: 'external', address: '10.0.0.9' })).toHaveLength(2)
+  expect(said(portProblems(observed, [...'abc']))).toMatch(/^.*on b .* 6443.*\n.*on d .* 6443/)
+  expect(portProblems(observed, [...'abc'], { kind: 'external', address: '10.0.0.9' })).toHaveLength(1)
   expect(portProblems(seenWith({ facts: { a: { ports: [6443] } } }), [...'abc'])).toEqual([])
 })
 

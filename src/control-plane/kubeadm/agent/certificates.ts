@@ -13,6 +13,7 @@ import { masterFiles, nodesAuthority } from '../manifests/needed-files.ts'
 import { replaceText, textOf } from './files.ts'
 import { keepCrossSigned } from './key-history.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
+import { restartCertificateUsers } from './other-pods.ts'
 import { keptManifests, restartApiserver, signal } from './static-pods.ts'
 
 const pki = inKubernetes('pki')
@@ -115,4 +116,5 @@ export async function renewCertificates(): Promise<void> {
     await restartApiserver()
   signal('kube-controller-manager', 'SIGTERM')
   signal('kube-scheduler', 'SIGTERM')
+  await restartCertificateUsers()
 }

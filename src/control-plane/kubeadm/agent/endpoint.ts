@@ -1,11 +1,14 @@
+import { existsSync } from 'node:fs'
 import { readdir, rm, stat } from 'node:fs/promises'
+import { hostname } from 'node:os'
 import { command } from '../../../agent/command.ts'
 import { readIfThere, writeDurably, writeIfChanged } from '../../../agent/files.ts'
 import { changeHostsFile } from '../../../agent/node/hosts-file.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
-import { flagsOf } from '../../../kube/kubeadm/static-pod.ts'
+import { apiPortIn, flagIn, flagsOf, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
 import { withName } from '../host/hosts-file.ts'
-import { endpointDropIn, endpointFile } from '../host/paths.ts'
+import { endpointDropIn, endpointFile, kubeadmFile } from '../host/paths.ts'
+import { textOf } from './files.ts'
 
 /** Needs no agent, so it keeps working after `release`. kube-proxy gets a copy of /etc/hosts when it starts. */
 const dropIn = `# Written by Holdfast. cloud-init may write /etc/hosts again at each boot.
@@ -55,6 +58,26 @@ export async function pointKubeconfigs({ servers }: { servers: Record<string, st
       ))
     if (hasChanged && name === 'kubelet.conf') await command('systemctl', ['restart', 'kubelet'])
   }
+}
+
+/**
+ * kubeadm points a master's kubelet at the local apiserver. Without Holdfast's load balancer, nothing serves that
+ * address on a spare, so kubelet has to switch to the cluster's own endpoint.
+ */
+export async function leaveLocalApiserver(manifests: Manifests): Promise<void> {
+  if (existsSync(endpointFile)) return
+  const port = apiPortIn(manifests)
+  const own = [flagIn(manifests, 'kube-apiserver', 'advertise-address'), '127.0.0.1', 'localhost', hostname()]
+  const isLocal = (url?: string): boolean => own.some((host) => url === `https://${host}:${port}`)
+  const serverOf = (file: string): string | undefined =>
+    / server: *"?([^\s"]+)/.exec(textOf(inKubernetes(file)) ?? '')?.[1]
+  const [, host, endpointPort = port] =
+    /"controlPlaneEndpoint":"(.+?)(?::(\d+))?"/.exec(textOf(kubeadmFile) ?? '') ?? []
+  const server = [serverOf('admin.conf'), host && `https://${host}:${endpointPort}`].find(
+    (url) => url && !isLocal(url),
+  )
+  if (server && isLocal(serverOf('kubelet.conf')))
+    await pointKubeconfigs({ servers: { 'kubelet.conf': server } })
 }
 
 /** kubelet writes these lines: `nodeHostsFileContent` in pkg/kubelet/kubelet_pods.go. */

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { recordEvent } from '../../../agent/events/record.ts'
 import { readText, sendRequest } from '../../../base/system/http.ts'
 import {
@@ -7,11 +8,12 @@ import {
   type Probe,
   parsePod,
 } from '../../../kube/kubeadm/static-pod.ts'
+import { balancerConfig } from '../host/paths.ts'
 import { ownManifests, processOf, signal } from './static-pods.ts'
 
 /*
  * kubelet probes the apiserver at the master's own address. That routes to the load balancer, so a healthy apiserver
- * can mask a hung one. The agent therefore repeats kubeadm's probes on loopback.
+ * can mask a hung one. The agent therefore repeats kubeadm's probes on loopback, if the host has a load balancer.
  */
 
 export const probeEveryMs = 10_000
@@ -47,7 +49,7 @@ export function livenessKeeper(): () => Promise<void> {
   let last: { pid?: number | undefined; liveness: Liveness } = { liveness: unknown }
   return async () => {
     const pid = processOf('kube-apiserver')
-    if (pid === undefined) return
+    if (pid === undefined || !existsSync(balancerConfig)) return
     last = { pid, liveness: afterProbe(pid === last.pid ? last.liveness : unknown, await isAlive()) }
     if (last.liveness.failures === 0) return
     if (!needsRestart(last.liveness, limitsIn(ownManifests())) || processOf('kube-apiserver') !== pid) return

@@ -8,12 +8,14 @@ import { nodeConfiguration } from '../../../kube/kubeadm/cluster-configuration.t
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { dataFolderIn, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
 import { componentFolder } from '../../../kube/settings/component.ts'
+import { standbyFolder } from '../host/kube-vip.ts'
 import * as paths from '../host/paths.ts'
 import type { CarriedFile } from '../manifests/master-files.ts'
 import { deletedWithMaster, masterFiles, nodesAuthority } from '../manifests/needed-files.ts'
 import { copiedFiles, placeFiles } from './files.ts'
 import { keepCrossSigned } from './key-history.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
+import { startKubeVip, stopKubeVip } from './other-pods.ts'
 import { forgetCluster } from './own-state.ts'
 import { endPod, manifestPath, moveIfThere, ownManifests, writeManifest } from './static-pods.ts'
 
@@ -77,6 +79,7 @@ export async function startMember({ manifest }: { manifest: string }): Promise<v
 }
 
 export async function endControlPlane(): Promise<void> {
+  await stopKubeVip()
   for (const component of masterManifests.toReversed()) await endPod(component)
   await forgetManifests()
 }
@@ -93,10 +96,13 @@ export async function startPods({ manifests }: { manifests: Manifests }): Promis
     const text = manifests[component]
     if (text && !existsSync(manifestPath(component))) await writeManifest(component, text)
   }
+  // The controllers start last.
+  if (existsSync(manifestPath('kube-scheduler'))) await startKubeVip()
 }
 
 /** Stops everything but etcd, which has to leave its cluster first. */
 export async function endApiserver(): Promise<void> {
+  await stopKubeVip()
   await Promise.all(
     masterManifests.filter((component) => component !== 'etcd').map((component) => endPod(component)),
   )
@@ -118,7 +124,7 @@ export async function forgetMaster({ keepsData }: { keepsData: boolean }): Promi
   await forgetManifests()
   const files = deletedWithMaster(await copiedFiles())
   // Only empty directories are removed.
-  for (const path of [...files.toSorted().reverse(), inKubernetes('pki/etcd')])
+  for (const path of [...files.toSorted().reverse(), inKubernetes('pki/etcd'), inKubernetes(standbyFolder)])
     await rm(path, { force: true }).catch(() => rmdir(path).catch(() => {}))
   for (const path of [
     componentFolder,

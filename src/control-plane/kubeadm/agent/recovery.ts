@@ -19,6 +19,7 @@ import * as paths from '../host/paths.ts'
 import { withoutBootstrap } from '../manifests/etcd-guard.ts'
 import { clusterUuid, copyEtcdTools, shortfallMb, withOwnMember } from './etcd.ts'
 import { setAside } from './master.ts'
+import { startKubeVip } from './other-pods.ts'
 import { forgetCluster, readMemory } from './own-state.ts'
 import { keptManifests, killPods, manifestPath, moveIfThere, ownManifests, processOf } from './static-pods.ts'
 
@@ -292,6 +293,7 @@ export async function resumePods({ pods }: { pods: readonly Component[] }): Prom
 export async function endRecovery(): Promise<void> {
   await rmdir(paths.recoveryManifests).catch(() => {})
   await rm(paths.recoverySnapshot, { force: true })
+  await startKubeVip()
   // The restored data may not include this Node, and kubelet registers it only at startup.
   await command('systemctl', ['restart', 'kubelet'])
 }

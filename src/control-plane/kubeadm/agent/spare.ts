@@ -8,6 +8,7 @@ import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { dataFolderIn, type Manifests, translateManifest } from '../../../kube/kubeadm/static-pod.ts'
 import { guardFile, spareManifests } from '../host/paths.ts'
 import { withoutBootstrap } from '../manifests/etcd-guard.ts'
+import { leaveLocalApiserver } from './endpoint.ts'
 import { guardEtcd } from './etcd-guard.ts'
 import { endControlPlane, keepData, startPods } from './master.ts'
 import { forgetCluster, ownPause } from './own-state.ts'
@@ -46,6 +47,7 @@ export async function standBy(observed?: { etcdManifest: string }): Promise<void
   // Without etcd the apiserver cannot serve, and a graceful shutdown would take 30 s.
   await rm(manifestPath('kube-apiserver'), { force: true })
   signal('kube-apiserver', 'SIGKILL')
+  await leaveLocalApiserver(kept)
   await endControlPlane()
   await keepData(dataFolderIn(kept))
   if (!observed) await forgetCluster()

@@ -79,8 +79,10 @@ export function processOf(component: Component): number | undefined {
 }
 
 /** kubelet restarts the component if its manifest is still in place. */
-export function signal(component: Component, name: 'SIGTERM' | 'SIGKILL'): void {
-  const pid = processOf(component)
+export const signal = (component: Component, name: 'SIGTERM' | 'SIGKILL'): void =>
+  signalProcess(processOf(component), name)
+
+export function signalProcess(pid: number | undefined, name: 'SIGTERM' | 'SIGKILL'): void {
   try {
     if (pid !== undefined) process.kill(pid, name)
   } catch {

@@ -11,6 +11,7 @@ import { readFiles, writeFiles } from './files.ts'
 import { freezePodNetwork } from './freeze-network.ts'
 import { printAddon, pullImages } from './kubeadm.ts'
 import { endApiserver, forgetMaster, prepareMaster, startMember, startPods } from './master.ts'
+import { restartCertificateUsers } from './other-pods.ts'
 import { rebootMaster } from './reboot.ts'
 import {
   checkDiskSpace,
@@ -46,6 +47,7 @@ export const tasks = {
   certify: exclusive(certify),
   'restore-certificate': exclusive(restoreCertificate),
   'renew-certificates': exclusive(renewCertificates),
+  'restart-certificate-users': exclusive(restartCertificateUsers),
   'begin-rotation': exclusive(beginRotation),
   'finish-stage': exclusive(finishStage),
   'trust-authorities': exclusive(trustOnWorker),

@@ -54,5 +54,15 @@ export function gatewayIn(config = ''): Gateway | undefined {
   return listen ? { kind: 'nginx', address: listen, masters: find(/^ {4}server ([\d.]+):/gm) } : undefined
 }
 
-/** Where HAProxy listens on masters. */
-export const masterPort = 16443
+const defaultMasterPort = 16443
+
+/** Where HAProxy listens on a master: its current port, or a free one. Many guides use the default for their own. Pure. */
+export function masterPortFor(config: string | undefined, taken: readonly number[]): number {
+  const present = /^ {2}bind 0\.0\.0\.0:(\d+)/m.exec(config ?? '')?.[1]
+  let port = defaultMasterPort
+  while (port === healthPort || taken.includes(port)) port++
+  return Number(present ?? port)
+}
+
+/** Marks the HAProxy configuration of a master with `balancer.redirect: false`. */
+export const noRedirectMark = '# redirect: false\n'

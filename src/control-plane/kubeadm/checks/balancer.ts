@@ -2,7 +2,7 @@ import { messageOf } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { retry } from '../../../base/until.ts'
 import { ownApiserver } from '../../../core/plan/api-route.ts'
-import { isMaster } from '../../../core/plan/host-node.ts'
+import { hostPortOf, isMaster } from '../../../core/plan/host-node.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
 import { asWarning, type CheckOutcome, outcome } from '../../checks/check.ts'
@@ -11,6 +11,7 @@ import { addressesOf } from '../host/facts.ts'
 import { redirect } from '../host/paths.ts'
 import type { Access } from '../observe/access.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
+import { endpointGaps } from './existing-endpoint.ts'
 
 /** Why this host cannot reach the API at an address, or undefined if it can. Uses the load balancers' health check. */
 export async function balancerError(
@@ -24,6 +25,8 @@ export async function balancerError(
   const api = kubeApi({
     ...connection,
     server: `https://${address}:${port}`,
+    // A company's load balancer may route by name.
+    ...(/^[\w.-]*[a-z][\w.-]*$/i.test(address) && { serverName: address }),
     proxy: await proxyOn(host, [port]),
     timeoutMs: 3_000,
   })
@@ -54,6 +57,33 @@ export async function sharedAddressErrors(
   return reason ? [`${address}, from ${worker.name}: ${reason}`] : []
 }
 
+/**
+ * Whether the cluster's own endpoint works from a worker, and with every master and spare. Only a warning, because
+ * updates and recoveries wait for the checks, and cannot repair it.
+ */
+export async function keptEndpoint(
+  access: Access,
+  observed: ObservedCluster,
+): Promise<CheckOutcome | undefined> {
+  const { endpoint, nodes } = observed
+  const reached = nodes.filter(({ unreachable }) => !unreachable)
+  const from = reached.find(({ member }) => !member) ?? reached[0]
+  if (!endpoint.existing || !from) return undefined
+  const { host, port } = endpoint.existing
+  const reason = await balancerError(access, access.hostOf(from.name, from.address), host, port).catch(
+    messageOf,
+  )
+  const gaps = endpointGaps(
+    observed,
+    nodes.filter(({ member, isInPool }) => member ?? isInPool),
+  )
+  const problems = [
+    ...(reason ? [`${hostPortOf(endpoint)}, from ${from.name}: ${reason}`] : []),
+    ...gaps.map(({ message, remedy = '' }) => `${message}. ${remedy.replace(/\.$/, '')}`),
+  ]
+  return asWarning(outcome(problems, `${hostPortOf(endpoint)}, which Holdfast does not manage`))
+}
+
 const listRedirect = `command -v nft >/dev/null || echo no-nft; nft list table ip ${redirect.table} 2>/dev/null || :`
 
 /** Only a warning: without the redirect, a master's address still works while its own apiserver does. */
@@ -62,7 +92,8 @@ export async function redirects(
   { nodes }: Pick<ObservedCluster, 'nodes'>,
 ): Promise<CheckOutcome | undefined> {
   const masters = nodes.filter(
-    (node) => isMaster(node) && !node.unreachable && node.targets.includes(ownApiserver),
+    (node) =>
+      isMaster(node) && !node.unreachable && !node.skipsRedirect && node.targets.includes(ownApiserver),
   )
   if (masters.length === 0) return undefined
   const found = masters.map(async ({ name, address }) => {

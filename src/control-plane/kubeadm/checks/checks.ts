@@ -17,7 +17,7 @@ import {
 import type { Upkeep } from '../../control-plane.ts'
 import type { Access } from '../observe/access.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
-import { redirects, sharedAddressErrors } from './balancer.ts'
+import { keptEndpoint, redirects, sharedAddressErrors } from './balancer.ts'
 import { commonChecks } from './common.ts'
 import * as check from './observed.ts'
 import { podNetworkEndpoint } from './pod-network.ts'
@@ -47,7 +47,9 @@ export async function checkHosts(
   // Only a warning: Kubernetes reschedules a lost worker's pods, and the worker may never come back.
   const workersReady = asWarning(outcome(check.unreadyNodes(workers), counted(workers.length, 'worker')))
   const shared = sharedAddress(cluster.spec.balancer, observed.nodes)
-  const balancer = shared ? outcome(await sharedAddressErrors(access, observed, shared), shared) : undefined
+  const balancer = shared
+    ? outcome(await sharedAddressErrors(access, observed, shared), shared)
+    : await keptEndpoint(access, observed)
   const backups = check.recentBackups(observed, cluster)
   const outcomes: [name: string, title: string, found: CheckOutcome | undefined][] = [
     ['api', 'The API is reachable', passed(`through ${observed.server}`)],

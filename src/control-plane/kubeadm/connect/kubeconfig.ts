@@ -1,11 +1,14 @@
 import { connect } from 'node:tls'
 import type { Host } from '../../../base/exec/host.ts'
+import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { apiPortIn, flagIn } from '../../../kube/kubeadm/static-pod.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { CertificatePair } from '../../../state/pki/certificates.ts'
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import type { Administrator } from '../../control-plane.ts'
+import { endpointFile } from '../host/paths.ts'
+import { readFiles } from '../host/read-files.ts'
 import { type Clients, certificateName, proxyOn } from './clients.ts'
 
 const connectTimeoutMs = 1_500
@@ -23,20 +26,32 @@ export async function administratorOf(
   const port = apiPortIn(manifests)
   const login = hosts.find(({ name }) => name === host.name)?.address ?? ''
   const advertised = flagIn(manifests, 'kube-apiserver', 'advertise-address') ?? login
+  const own = balancer ? undefined : await ownEndpoint(host)
   // A name without dots is most likely an SSH alias.
-  const candidates = [sharedAddress(balancer, hosts) ?? '', login, advertised].filter((address) =>
-    address.includes('.'),
-  )
+  const candidates = [
+    ...(own ? [own] : []),
+    ...[sharedAddress(balancer, hosts) ?? '', login, advertised]
+      .filter((address) => address.includes('.'))
+      .map((address) => `https://${address}:${port}`),
+  ]
   const identity = { certificateName, caPem, certPem, keyPem }
-  for (const [address, asked] of candidates.map((one) => [one, reachesApi(one, port, caPem)] as const))
-    if (await asked) return { server: `https://${address}:${port}`, ...identity }
+  for (const [server, asked] of candidates.map((one) => [one, reachesApi(new URL(one), caPem)] as const))
+    if (await asked) return { server, ...identity }
   return { server: `https://${advertised}:${port}`, ...identity, proxy: await proxyOn(host, [port]) }
 }
 
-const reachesApi = (host: string, port: number, ca: string): Promise<boolean> =>
+/** The server in admin.conf, unless Holdfast manages its name. */
+async function ownEndpoint(host: Host): Promise<string | undefined> {
+  const file = inKubernetes('admin.conf')
+  const files = await readFiles(host, [file, endpointFile])
+  return files.has(endpointFile) ? undefined : parseKubeconfig(files.get(file) ?? '', file).server
+}
+
+const reachesApi = ({ hostname: host, port }: URL, ca: string): Promise<boolean> =>
   new Promise((resolve) => {
-    const socket = connect({ host, port, ca, servername: certificateName, timeout: connectTimeoutMs }, () =>
-      resolve(true),
+    const socket = connect(
+      { host, port: Number(port || 443), ca, servername: certificateName, timeout: connectTimeoutMs },
+      () => resolve(true),
     )
     socket.on('error', () => resolve(false))
     socket.on('timeout', () => socket.destroy(new Error('no response')))

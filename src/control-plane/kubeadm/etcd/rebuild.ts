@@ -190,7 +190,7 @@ const completeMasters = ({ context, report, survivors }: Rebuilding): Promise<vo
       }
       return wiped.length > 0 ? context.observe() : now
     }, starting)
-    const isConverted = observed.nodes.some(({ targets }) => targets.length > 0)
+    const isConverted = observed.nodes.some(({ targets, isGuarded }) => targets.length > 0 || isGuarded)
     const steps = isConverted ? planConversion(observed, wanted, context.cluster.spec.balancer) : []
     for (const next of steps) {
       progress(next.where)

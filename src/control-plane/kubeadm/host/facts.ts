@@ -1,3 +1,4 @@
+import { dirname } from 'node:path'
 import { stoppedFolder } from '../../../base/constants.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { parseJson } from '../../../base/format.ts'
@@ -10,6 +11,7 @@ import { noProxyIn } from '../../../kube/network/no-proxy.ts'
 import type { Fingerprint } from '../../../spec/settings/of-group.ts'
 import { fingerprintFormat } from './applied-settings.ts'
 import { certificateFiles, certificateIn, masterCertificates, namesIn } from './certificates.ts'
+import { kubeVipImage, standbyFolder } from './kube-vip.ts'
 import * as paths from './paths.ts'
 import { editsFile, inheritedEditsFile, manifestsIn } from './paths.ts'
 import { parsePrinted, printing } from './read-files.ts'
@@ -41,10 +43,20 @@ export interface HostFacts {
   filtersBridges: boolean
   /** The server in each of `kubeconfigs`. */
   servers: Record<string, string>
+  /** What the server in admin.conf resolves to. Empty once Holdfast manages that name. */
+  serverAddresses: string[]
+  /** Its kube-vip manifests, running or not, by their path in /etc/kubernetes. */
+  kubeVip: Record<string, string>
+  /** The running daemons that can move a VIP: `keepalived` or `kube-vip`. */
+  vipDaemons: string[]
+  /** The `server` lines of an administrator's HAProxy or nginx. */
+  backends: { file: string; line: string }[]
   hostname: string
   hostsFile: string
   /** Its interface addresses, in CIDR notation. */
   networks: string[]
+  /** Its IPv4 addresses in CIDR notation, each with its interface. */
+  interfaces: { device: string; network: string }[]
   /** Its IPv4 routes, each with its source address. */
   routes: { range: string; source: string }[]
   /** Listening TCP ports. */
@@ -112,7 +124,11 @@ text stopped "$(ls ${stoppedFolder} 2>/dev/null)"
 for unit in ${paths.balancerUnit} ${paths.gatewayUnit} ${paths.agentUnit}; do text $unit "$(systemctl is-active $unit)"; done
 text backups "$(find ${paths.backupsFolder} -name '*.json' -exec stat -c %Y {} + 2>/dev/null)"
 text since "$(stat -c %Y ${paths.guardFile} 2>/dev/null; sed -n 's/^btime //p' /proc/stat)"
+text vip "$(grep -hsxE 'keepalived|kube-vip' /proc/[0-9]*/comm)"
+text backends "$(grep -RHsE --include='*.cfg' --include='*.conf' '^\\s*server\\s' /etc/haproxy /etc/nginx)"
 cd ${kubernetesFolder} 2>/dev/null || exit 0
+for path in manifests/* ${standbyFolder}/*; do ! grep -qs '${kubeVipImage.source}' "$path" || file "$path"; done
+[ -e ${paths.endpointFile} ] || text resolved "$(sed -n 's|.* server: "*https://\\([^:"]*\\).*|\\1|p' admin.conf 2>/dev/null | xargs -r timeout 2 getent ahostsv4)"
 text files "$(find -L . -type f 2>/dev/null | cut -c 3-)"
 for name in ${[...new Set([...certificateFiles, ...kubeconfigs])].join(' ')} /var/lib/kubelet/pki/kubelet-client-current.pem; do
   text "\${name#/var/lib/kubelet/pki/}" "$(sed -n '/BEGIN CERT/,/END CERT/p;/client-certificate-data:/p;/ server:/p' $name 2>/dev/null)"
@@ -170,9 +186,19 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     servers: Object.fromEntries(
       kubeconfigs.flatMap((file) => (serverIn(printed.get(file)) ?? []).map((server) => [file, server])),
     ),
+    serverAddresses: [...new Set(lines('resolved').map((line) => line.replace(/\s.*/, '')))],
+    kubeVip: Object.fromEntries(
+      [...printed].filter(([path]) => ['manifests', standbyFolder].includes(dirname(path))),
+    ),
+    vipDaemons: [...new Set(lines('vip'))],
+    backends: lines('backends').map((match) => ({
+      file: match.replace(/:.*/, ''),
+      line: match.replace(/^.*?:/, '').trim(),
+    })),
     hostname: printed.get('hostname') ?? '',
     hostsFile: printed.get('/etc/hosts') ?? '',
     networks: lines('networks'),
+    interfaces: interfacesIn(lines('routes')),
     routes: routesIn(lines('routes')),
     ports: lines('ports').map((address) => Number(address.replace(/.*:/, ''))),
     cniFiles: lines('cni'),
@@ -214,12 +240,19 @@ export function waitingIn(text = ''): Record<string, string> {
   )
 }
 
+const interfacesIn = (lines: readonly string[]): HostFacts['interfaces'] =>
+  lines.flatMap((line) => {
+    const [, device, network] = /^\d+: (\S+) +inet (\S+)/.exec(line) ?? []
+    return device && network ? { device, network } : []
+  })
+
 /** @param lines output of `ip -o route` and `ip -o address` */
 function routesIn(lines: readonly string[]): HostFacts['routes'] {
-  const addresses = lines.flatMap((line) => [...line.matchAll(/^\d+: (\S+) +inet ([\d.]+)/g)])
+  const interfaces = interfacesIn(lines)
   return lines.flatMap((line) => {
     const [, to, device] = /^(default|[\d./]+) .*?dev (\S+)/.exec(line) ?? []
-    const source = / src (\S+)/.exec(line)?.[1] ?? addresses.find(([, name]) => name === device)?.[2]
+    const source =
+      / src (\S+)/.exec(line)?.[1] ?? interfaces.find((one) => one.device === device)?.network.split('/')[0]
     if (!to || !source) return []
     return { range: to === 'default' ? '0.0.0.0/0' : to.includes('/') ? to : `${to}/32`, source }
   })

@@ -20,12 +20,14 @@ export interface Access extends Clients {
 export interface AccessOptions extends SshOptions {
   /** Uses short timeouts, for checks: anything that is slow to respond counts as down. */
   failsFast?: boolean
+  /** Whether the spec chooses a load balancer. */
+  hasBalancer?: boolean
 }
 
 const timeoutsMs = { default: 10_000, fast: 3_000 }
 
 export function openAccess(cluster: string, hosts: readonly HostSpec[], options: AccessOptions): Access {
-  const { failsFast = false } = options
+  const { failsFast = false, hasBalancer = false } = options
   const hostOf = (name: string, address: string): SshHost =>
     connectTo(
       hosts.find((host) => host.name === name) ?? { ...hosts[0], name, address, role: 'node' },
@@ -42,6 +44,6 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
     ...clients,
     hostOf,
     masters,
-    observe: () => observeCluster({ ...clients, hostOf, cluster, pool, failsFast }),
+    observe: () => observeCluster({ ...clients, hostOf, cluster, pool, failsFast, hasBalancer }),
   }
 }

@@ -49,13 +49,13 @@ export function adoptionProblems({ version, facts, nodes }: ObservedCluster): Pr
       ),
     )
   problems.push(...kubesprayProblems({ facts }, 'warning'))
-  for (const { name, unreachable } of nodes)
+  for (const { name, unreachable, sshRemedy = '' } of nodes)
     if (unreachable)
       problems.push(
         warning(
           name,
           `${name}: ${unreachable}`,
-          `If it has a different SSH address, pass --host ${name}=ADDRESS.`,
+          `${sshRemedy} If it has a different SSH address, pass --host ${name}=ADDRESS.`.trim(),
         ),
       )
   return problems

@@ -1,14 +1,59 @@
-import type { HostsCluster } from '../../../core/plan/host-node.ts'
+import { basename } from 'node:path'
+import { type Endpoint, type HostNode, hostPortOf } from '../../../core/plan/host-node.ts'
 import { type ClusterConfiguration, isConfiguredForHa } from '../../../kube/kubeadm/cluster-configuration.ts'
+import { hostIn } from '../../../kube/kubeadm/static-pod.ts'
 import type { HostFacts } from '../host/facts.ts'
 import { entriesFor } from '../host/hosts-file.ts'
+import { endpointFile } from '../host/paths.ts'
 
 export const endpointName = (cluster: string): string => `api.${cluster}.internal`
 
 /** Whether Holdfast generated the name. Only the nodes' hosts files resolve such a name. */
 export const isOwnName = (name: string): boolean => /^api\..+\.internal$/.test(name)
 
-export const urlOf = ({ name, port }: HostsCluster['endpoint']): string => `https://${name}:${port}`
+export const urlOf = (endpoint: Endpoint): string => `https://${hostPortOf(endpoint)}`
+
+/** As in kubeadm, the port defaults to that of the apiservers. */
+function endpointIn(
+  { controlPlaneEndpoint = '' }: ClusterConfiguration,
+  apiPort: number,
+): { host: string; port: number } {
+  const [, host = '', port = apiPort] = /^(.*?)(?::(\d+))?$/.exec(controlPlaneEndpoint) ?? []
+  return { host, port: Number(port) }
+}
+
+/**
+ * The endpoint of a cluster that was already highly available: it has several masters behind an address that is not
+ * any one master's. Undefined once Holdfast routes the API on any node. Pure.
+ */
+export function existingEndpoint(
+  cluster: string,
+  configuration: ClusterConfiguration,
+  endpoint: Endpoint,
+  nodes: readonly HostNode[],
+  facts: ReadonlyMap<string, HostFacts>,
+): Endpoint['existing'] {
+  const existing = endpointIn(configuration, endpoint.port)
+  const isRouted = [...facts.values()].some(
+    ({ files, balancer }) => balancer !== undefined || files.includes(basename(endpointFile)),
+  )
+  if (isRouted || ['', endpointName(cluster)].includes(existing.host)) return undefined
+  const masters = nodes.filter(({ member }) => member)
+  const resolved = [...facts.values()].flatMap(({ servers, serverAddresses }) =>
+    hostIn(servers['admin.conf']) === existing.host.toLowerCase() ? serverAddresses : [],
+  )
+  const addresses = resolved.length > 0 ? resolved : [existing.host]
+  const isOneMaster = masters.some(
+    ({ name, address, internalIp }) =>
+      isSameHost(name, existing.host) || addresses.every((one) => [address, internalIp].includes(one)),
+  )
+  // Only a cluster that kept its endpoint is guarded without being routed. That outlasts a recovery or a DNS change.
+  const isGuarded = nodes.some((node) => node.isGuarded)
+  const isKept = isOneMaster
+    ? isGuarded && isConfiguredForHa(configuration, { ...endpoint, existing })
+    : isGuarded || masters.length > 1
+  return isKept ? existing : undefined
+}
 
 /**
  * The name that nodes use for the API. On each node it will resolve to a load balancer on the apiserver port. So the
@@ -21,10 +66,9 @@ export function chooseEndpoint(
   port: number,
   nodes: readonly string[],
   facts: ReadonlyMap<string, Pick<HostFacts, 'hostname' | 'hostsFile'>>,
-): HostsCluster['endpoint'] {
-  const [, name = '', given = port] =
-    /^(.*?)(?::(\d+))?$/.exec(configuration.controlPlaneEndpoint ?? '') ?? []
-  const isName = /[a-z]/i.test(name) && !name.includes(':') && Number(given) === port
+): Endpoint {
+  const { host: name, port: given } = endpointIn(configuration, port)
+  const isName = /[a-z]/i.test(name) && !name.includes(':') && given === port
   const hostnames = ['localhost', ...nodes, ...[...facts.values()].map(({ hostname }) => hostname)]
   const meansMore =
     hostnames.some((hostname) => isSameHost(hostname, name)) ||
@@ -36,7 +80,7 @@ export function chooseEndpoint(
 }
 
 /** `master` and `master.example.com` are the same host. */
-function isSameHost(one: string, other: string): boolean {
+export function isSameHost(one: string, other: string): boolean {
   const [a, b] = [one.toLowerCase(), other.toLowerCase()]
   return a === b || a.startsWith(`${b}.`) || b.startsWith(`${a}.`)
 }

@@ -33,8 +33,8 @@ export async function observeHosts(
   })
   const observed = cluster && [...cluster.facts.values()].some(isBootstrapping) ? undefined : cluster
   const facts = new Map(observed?.facts)
-  const unreachable = (observed?.nodes ?? []).flatMap(({ name, unreachable: why }) =>
-    why ? error(name, why) : [],
+  const unreachable = (observed?.nodes ?? []).flatMap(({ name, unreachable: why, sshRemedy }) =>
+    why ? error(name, why, sshRemedy) : [],
   )
   const others = hosts.filter(({ name }) => !observed?.nodes.some((node) => node.name === name))
   await Promise.all(

@@ -19,13 +19,13 @@ import { addressOfType, listNodes, marksOf, nameOf, whyNotReady } from '../../..
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { apiPortIn, dataFolderIn, flagIn, hostIn, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
 import { isInRange, sharesNetwork, tryRange } from '../../../spec/cidr.ts'
-import { gatewayIn } from '../balancer/gateway.ts'
+import { gatewayIn, noRedirectMark } from '../balancer/gateway.ts'
 import type { Clients } from '../connect/clients.ts'
 import { addressesOf, type HostFacts, readHostFacts } from '../host/facts.ts'
 import { addressIn } from '../host/hosts-file.ts'
 import { originalEtcdManifest } from '../host/paths.ts'
 import { canBootstrapCluster, forcesNewCluster } from '../manifests/etcd-guard.ts'
-import { chooseEndpoint, urlOf } from './endpoint-choice.ts'
+import { chooseEndpoint, existingEndpoint, urlOf } from './endpoint-choice.ts'
 import { type RecordedSettings, recordedFormat, recordedKey } from './recorded-settings.ts'
 
 /** A kubeadm cluster, observed over SSH. */
@@ -50,6 +50,8 @@ export interface ObserveOptions extends Pick<Clients, 'readApi' | 'etcd'> {
   cluster: string
   /** The declared masters and spares, if there are spares. */
   pool: readonly string[]
+  /** The spec chooses a load balancer, which replaces any existing endpoint. */
+  hasBalancer: boolean
   /** Skips the SSH timeout for hosts that etcd or Kubernetes already considers down. */
   failsFast: boolean
 }
@@ -82,12 +84,18 @@ export async function observeCluster(options: ObserveOptions): Promise<ObservedC
   const answers = await (options.failsFast
     ? withoutStragglers(asked, viewing.then(downIn), minimumWait)
     : Promise.all(asked))
-  const hosts = objects.map((object, at) => ({ object, answer: answers[at] ?? '' }))
+  const hosts = objects.map((object, at) => {
+    const answer = answers[at] ?? ''
+    return answer instanceof HoldfastError
+      ? { object, answer: messageOf(answer), remedy: answer.remedy }
+      : { object, answer }
+  })
   const recorded = kubeadm[recordedKey]
   const observed = describeCluster(
     options.cluster,
     { configuration, configMaps: { 'cluster-info': info, 'kube-proxy': proxy }, etcd: await viewing },
     hosts,
+    options.hasBalancer,
   )
   const nodes = await Promise.all(
     observed.nodes.map((node) =>
@@ -125,7 +133,10 @@ const isDown = (object: Node, { statuses }: EtcdView): boolean =>
   statuses.some(({ machine, status }) => !status && machine.id === nameOf(object))
 
 /** @returns the host's facts, or why there are none */
-async function askHost({ hostOf }: ObserveOptions, object: Node): Promise<HostFacts | string> {
+async function askHost(
+  { hostOf }: ObserveOptions,
+  object: Node,
+): Promise<HostFacts | HoldfastError | string> {
   const name = nameOf(object)
   try {
     const facts = await readHostFacts(hostOf(name, addressOfType(object, 'InternalIP') ?? name))
@@ -133,13 +144,14 @@ async function askHost({ hostOf }: ObserveOptions, object: Node): Promise<HostFa
     return `SSH connects to node ${facts.nodeName} instead. Fix the address of ${name} with \`holdfast edit cluster\``
   } catch (error) {
     if (isTooNew(error)) throw error
-    return messageOf(error)
+    return error instanceof HoldfastError ? error : messageOf(error)
   }
 }
 
 interface AskedHost {
   object: Node
   answer: HostFacts | string
+  remedy?: string | undefined
 }
 
 /** Pure. */
@@ -147,6 +159,7 @@ export function describeCluster(
   cluster: string,
   found: Pick<ObservedCluster, 'configuration' | 'configMaps' | 'etcd'>,
   hosts: readonly AskedHost[],
+  hasBalancer = false,
 ): ObservedCluster {
   const { configuration, configMaps, etcd } = found
   const facts = new Map(
@@ -155,17 +168,18 @@ export function describeCluster(
     ),
   )
   const port = apiPortIn([...facts.values()].find(({ pods }) => pods['kube-apiserver'])?.pods ?? {})
-  const endpoint = chooseEndpoint(
+  const chosen = chooseEndpoint(
     cluster,
     configuration,
     port,
     hosts.map(({ object }) => nameOf(object)),
     facts,
   )
-  const nodes = hosts.map((host) => describeNode(host, etcd, endpoint.name))
+  const nodes = hosts.map((host) => describeNode(host, etcd, chosen.name))
+  const existing = hasBalancer ? undefined : existingEndpoint(cluster, configuration, chosen, nodes, facts)
+  const endpoint = { ...chosen, ...(existing && { existing }) }
   const url = urlOf(endpoint)
-  const usingOldAddress = [
-    ...(isConfiguredForHa(configuration, endpoint) ? [] : ['kubeadm']),
+  const clients = [
     ...(configMaps['cluster-info']['kubeconfig']?.includes(url) === false ? ['cluster-info'] : []),
     ...(configMaps['kube-proxy']['kubeconfig.conf']?.includes(url) === false ? ['kube-proxy'] : []),
     ...nodes.flatMap(({ name, address, manifests, targets }) => {
@@ -179,12 +193,16 @@ export function describeCluster(
         : []
     }),
   ]
+  const usingOldAddress = [
+    ...(isConfiguredForHa(configuration, endpoint) ? [] : ['kubeadm']),
+    ...(existing ? [] : clients),
+  ]
   const [server = url] = [...facts.values()].flatMap(({ servers }) => servers['admin.conf'] ?? [])
   const version = configuration.kubernetesVersion.replace(/^v/, '')
   return { ...found, version, server, facts, endpoint, usingOldAddress, nodes }
 }
 
-function describeNode({ object, answer }: AskedHost, etcd: EtcdView, endpoint: string): HostNode {
+function describeNode({ object, answer, remedy }: AskedHost, etcd: EtcdView, endpoint: string): HostNode {
   const own = typeof answer === 'string' ? undefined : answer
   const internalIp = addressOfType(object, 'InternalIP') ?? ''
   const member = memberOf(nameOf(object), own ? addressesOf(own) : [internalIp], etcd.members)
@@ -210,9 +228,11 @@ function describeNode({ object, answer }: AskedHost, etcd: EtcdView, endpoint: s
     ...(own?.pods.etcd && forcesNewCluster(own.pods.etcd) && { forcesNewEtcd: true }),
     ...(own?.files.map(inKubernetes).includes(originalEtcdManifest) && { hasOriginalEtcd: true }),
     ...(gateway && { gateway }),
+    ...(own?.balancer?.includes(noRedirectMark) && { skipsRedirect: true }),
     ...(notReady && { notReady }),
     ...(isCordonedByHoldfast(object) && { isDrained: true }),
     ...(typeof answer === 'string' && { unreachable: answer }),
+    ...(remedy && { sshRemedy: remedy }),
     ...(member && {
       member: member.name === '' ? 'unstarted' : member.isLearner ? 'learner' : 'voter',
       memberId: member.id,

@@ -1,12 +1,13 @@
 import { error, type Problem, warning } from '../../../base/errors.ts'
 import { certificateNames } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
-import { type HostNode, hasControlPlane } from '../../../core/plan/host-node.ts'
+import { type HostNode, hasControlPlane, hostPortOf } from '../../../core/plan/host-node.ts'
 import type { Manifests } from '../../../kube/kubeadm/static-pod.ts'
 import { mastersAmong } from '../../../spec/host-roles.ts'
 import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
 import { clusterIn } from '../host/settings.ts'
 import { fingerprintsOf } from '../manifests/fingerprint.ts'
+import { kubeVipFor } from '../manifests/kube-vip.ts'
 import type { Access } from '../observe/access.ts'
 import type { HostsObservation } from '../observe/hosts.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -30,6 +31,7 @@ export async function currentSpares(
       sparesIn(cluster).includes(node.name) &&
       node.hasSpareManifests &&
       node.isPrepared &&
+      kubeVipFor(observed, node).files.length === 0 &&
       node.expiring.length === 0 &&
       needed.every((name) => node.certificateNames.includes(name)),
   )
@@ -65,7 +67,15 @@ export function planSpares(
     // A key rotation updates its spares itself.
     .filter(({ name, role }) => role === 'spare' && !unfinishedRotation([observation.facts.get(name)]))
     .filter(({ name }) => changesMasters || changed.includes(name) || !current.includes(name))
-  const reason = "copies the cluster PKI and the masters' images, files and manifests; starts nothing"
+  const { observed } = observation
+  const getsKubeVip = observed?.nodes.some(
+    (node) => namesOf(outdated).includes(node.name) && kubeVipFor(observed, node).files.length > 0,
+  )
+  const reason = [
+    `copies the cluster PKI and the masters' images, files and manifests${getsKubeVip ? ', including kube-vip' : ''}`,
+    'starts nothing',
+    ...(observed?.endpoint.existing ? [`the endpoint stays ${hostPortOf(observed.endpoint)}`] : []),
+  ].join('; ')
   return stepOn(outdated, 'spare', { action: 'prepare-spares', reason, votersAfter })
 }
 

@@ -12,6 +12,7 @@ import {
 } from '../../../kube/kubeadm/pod-clients.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
 import type { BalancerSpec } from '../../../spec/types.ts'
+import { existingAddresses } from '../checks/existing-endpoint.ts'
 import { pinnedNode, podNetworkRemedy } from '../checks/pod-network.ts'
 import { addressesOf } from '../host/facts.ts'
 import {
@@ -44,12 +45,13 @@ export interface ApiChange {
 
 /** What these steps of a conversion change. Pure. */
 export function changeOf(
-  { nodes, usingOldAddress, endpoint }: ObservedCluster,
+  observed: ObservedCluster,
   wanted: readonly string[],
   balancer: BalancerSpec | undefined,
   steps: readonly ConvertStep[],
 ): ApiChange {
-  const shared = endpoint.existing?.host ?? sharedAddress(balancer, nodes)
+  const { nodes, usingOldAddress } = observed
+  const shared = existingAddresses(observed)[0] ?? sharedAddress(balancer, nodes)
   return {
     masters: wanted,
     shared,

@@ -1,9 +1,9 @@
-import type { Problem } from '../../../base/errors.ts'
+import { error, type Problem } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { apiRoute } from '../../../core/plan/api-route.ts'
 import { forwardingTo } from '../../../core/plan/convert.ts'
-import type { HostsCluster } from '../../../core/plan/host-node.ts'
+import { type HostsCluster, hostPortOf } from '../../../core/plan/host-node.ts'
 import { balancerProblems as declarationProblems } from '../../../spec/balancer.ts'
 import { sharesNetwork } from '../../../spec/cidr.ts'
 import { mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
@@ -35,12 +35,8 @@ export async function balancerProblems(
   // An invalid spec has already been reported.
   if (!balancer || !address || declarationProblems(spec).length > 0) return []
   const wanted = mastersAmong(hosts).map(({ name }) => name)
-  const error = (message: string, remedy: string): Problem => ({
-    severity: 'error',
-    path: 'cluster.spec.balancer.address',
-    message,
-    remedy,
-  })
+  const problem = (message: string, remedy: string): Problem =>
+    error('cluster.spec.balancer.address', message, remedy)
   if (balancer.kind === 'vip') {
     if (observed?.nodes.some(({ gateway }) => gateway?.address === address)) return []
     const pool = poolAmong(hosts)
@@ -51,7 +47,14 @@ export async function balancerProblems(
     const reasons = (await Promise.all(found)).flatMap((reason, index) =>
       reason ? [`${address} ${reason} ${pool[index]?.name}`] : [],
     )
-    return reasons.slice(0, 1).map((reason) => error(reason, "Choose a free address in the masters' subnet."))
+    const isEndpoint = observed?.nodes.some(({ certificateNames }) => certificateNames.includes(address))
+    const takeOver =
+      ' To take over your own VIP, convert with `--balancer per-node` first, so that no node needs it. Then stop kube-vip or keepalived, and rerun this command.'
+    return reasons
+      .slice(0, 1)
+      .map((reason) =>
+        problem(reason, `Choose a free address in the masters' subnet.${isEndpoint ? takeOver : ''}`),
+      )
   }
   if (!observed) return []
   const { nodes, endpoint } = observed
@@ -64,7 +67,28 @@ export async function balancerProblems(
   const asked = await mapLimit(switching, hostsAtOnce, async ({ name, address: own }) => {
     const reason = await balancerError(access, access.hostOf(name, own), address, endpoint.port)
     const message = `${name} cannot reach the API of ${metadata.name} at ${address}: ${reason}`
-    return reason ? [error(message, remedyFor(balancer, observed, wanted))] : []
+    return reason ? [problem(message, remedyFor(balancer, observed, wanted))] : []
+  })
+  return asked.flat()
+}
+
+/** New hosts join through the cluster's own endpoint, whose name may be only in the nodes' hosts files. */
+export async function joinProblems(
+  access: Access,
+  { spec }: ClusterSpec,
+  { endpoint }: HostsCluster,
+  joining: readonly string[],
+): Promise<Problem[]> {
+  const { existing } = endpoint
+  if (!existing) return []
+  const hosts = (spec.hosts ?? []).filter(({ name }) => joining.includes(name))
+  const asked = await mapLimit(hosts, hostsAtOnce, async ({ name, address }) => {
+    const reason = await balancerError(access, access.hostOf(name, address), existing.host, existing.port)
+    const remedy =
+      'Give it the same DNS or /etc/hosts entry, routes and local load balancer as the other workers.'
+    return reason
+      ? [error(name, `${name} cannot reach the API at ${hostPortOf(endpoint)}: ${reason}`, remedy)]
+      : []
   })
   return asked.flat()
 }

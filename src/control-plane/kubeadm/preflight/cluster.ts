@@ -1,4 +1,5 @@
 import { isIPv6 } from 'node:net'
+import { parse } from 'node:path'
 import { error, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import {
   type ConvertStep,
@@ -22,8 +23,12 @@ import { isManifestCopy } from '../../../kube/kubeadm/static-pod.ts'
 import { mastersAmong } from '../../../spec/host-roles.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
+import { endpointGaps, externalAdvice } from '../checks/existing-endpoint.ts'
 import { addressesOf, editsFileOn } from '../host/facts.ts'
+import { standbyFolder } from '../host/kube-vip.ts'
+import { manifestsFolder } from '../host/paths.ts'
 import { takesFlags } from '../manifests/etcd-guard.ts'
+import { kubeVipFor, runningKubeVip } from '../manifests/kube-vip.ts'
 import { compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
 import { masterHost, modelProblems } from '../manifests/new-manifests.ts'
 import { readManifests } from '../manifests/read-manifests.ts'
@@ -38,6 +43,7 @@ import {
   certificateProblems,
   kubeletProxyProblems,
   portProblems,
+  reroutingWarnings,
   unreachedProblems,
 } from './endpoint.ts'
 import { localServiceProblems } from './local-services.ts'
@@ -94,6 +100,12 @@ export async function refusals(
   const changesEndpoint = steps.some(({ action }) => action === 'use-endpoint')
   const restarts =
     nodesIn(steps, 'upgrade-node', 'configure-host').length > 0 || restartsEtcd(observed.nodes, steps)
+  const { existing } = observed.endpoint
+  // A new or reinstalled host becomes a node before it becomes a master.
+  const joined = (spec.hosts ?? [])
+    .filter(({ name }) => nodesIn(steps, 'join-hosts').includes(name))
+    .map(newNode)
+  const newMasters = [...observed.nodes, ...joined].filter(({ name }) => scope.joining.includes(name))
   const asked = await Promise.all([
     ...compared.map((node) => driftOn(access, observed, node, scope)),
     ...(model
@@ -108,18 +120,16 @@ export async function refusals(
       : []),
     retirementProblems(access.hostOf, observed, nodesIn(steps, 'retire-master')),
   ])
-  // A new or reinstalled host becomes a node before it becomes a master.
-  const joined = (spec.hosts ?? [])
-    .filter(({ name }) => nodesIn(steps, 'join-hosts').includes(name))
-    .map(newNode)
   return [
     ...conversionProblems({ ...observed, nodes: [...observed.nodes, ...joined] }, wanted, spec.balancer),
     ...rotationProblems(observed, steps),
     ...unreachedProblems(observed),
-    ...certificateProblems(observed, scope.certified),
+    // New masters get a certificate like the model's.
+    ...certificateProblems(observed, existing && model ? [model.name] : scope.certified),
     ...(scope.routed.length > 0
-      ? [...bindingProblems(observed), ...portProblems(observed, wanted, spec.balancer)]
+      ? [...bindingProblems(observed), ...reroutingWarnings(observed, spec.balancer)]
       : []),
+    ...(scope.routed.length > 0 || model ? portProblems(observed, wanted, spec.balancer) : []),
     ...kubeletProxyProblems(observed),
     ...guardProblems(observed, nodesIn(steps, 'guard-etcd')),
     ...(model || restarts ? copiedManifests(observed) : []),
@@ -128,7 +138,12 @@ export async function refusals(
           ...hostSpecificProblems(observed),
           ...memberProblems(observed),
           ...keyFolderProblems(observed),
-          ...otherStaticPods(model),
+          ...otherStaticPods(observed, model, newMasters),
+          ...endpointGaps(observed, newMasters),
+          ...externalAdvice(
+            observed,
+            newMasters.filter(({ isPrepared }) => !isPrepared),
+          ),
         ]
       : []),
     ...asked.flat(),
@@ -196,17 +211,30 @@ function keyFolderProblems({ configuration: { certificatesDir = keyFolder } }: O
   ]
 }
 
-/** kube-vip, for example, or a plugin that encrypts Secrets. Pure. */
-function otherStaticPods({ name, manifests }: HostNode): Problem[] {
-  const others = manifests.filter((one) => !masterManifests.some((component) => component === one))
-  if (others.length === 0) return []
-  return [
-    warning(
-      `nodes.${name}`,
-      `new masters will not get these static pods from ${name}: ${andList(others)}`,
-      'If the control plane depends on them, add them to the new masters.',
-    ),
-  ]
+/** Only kube-vip is copied, and not, for example, a plugin that encrypts Secrets. Pure. */
+function otherStaticPods(
+  observed: ObservedCluster,
+  model: HostNode,
+  joining: readonly HostNode[],
+): Problem[] {
+  const kubeVip = runningKubeVip(observed.facts.get(model.name)).map(([path]) => parse(path).name)
+  return joining.flatMap((node) => {
+    const others = model.manifests.filter(
+      (one) => ![...masterManifests, ...kubeVip, ...node.manifests].includes(one),
+    )
+    const { obstacle } = kubeVipFor(observed, node)
+    const uncopied = warning(
+      `nodes.${node.name}`,
+      `${node.name} will not get these static pods from ${model.name}: ${andList(others)}`,
+      `If the control plane or its endpoint depends on them, add them to ${manifestsFolder} on ${node.name}.`,
+    )
+    const withoutVip = warning(
+      `nodes.${node.name}`,
+      `${node.name} will not get kube-vip, because ${obstacle}`,
+      `Put a manifest for it into ${inKubernetes(standbyFolder)} on ${node.name}. It starts when the host becomes a master.`,
+    )
+    return [...(others.length > 0 ? [uncopied] : []), ...(obstacle ? [withoutVip] : [])]
+  })
 }
 
 async function driftOn(
@@ -338,6 +366,6 @@ const guardProblems = ({ nodes, facts }: ObservedCluster, guarded: readonly stri
     return warning(
       `nodes.${name}`,
       `kube-vip on ${name} releases its VIP while the local apiserver restarts`,
-      'Unless another master runs kube-vip, its clients lose API access during the restart. Use a maintenance window.',
+      'If it holds the VIP, clients lose API access until another master takes over. Use a maintenance window.',
     )
   })

@@ -1,39 +1,79 @@
 import { isIP } from 'node:net'
-import { error, type Problem } from '../../../base/errors.ts'
+import { error, type Problem, warning } from '../../../base/errors.ts'
 import { apiRoute } from '../../../core/plan/api-route.ts'
-import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
+import { type HostNode, hostPortOf, isMaster } from '../../../core/plan/host-node.ts'
 import { flagIn, hostIn } from '../../../kube/kubeadm/static-pod.ts'
 import { usesProxy } from '../../../kube/network/no-proxy.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { BalancerSpec } from '../../../spec/types.ts'
-import { masterPort } from '../balancer/gateway.ts'
-import { addressesOf } from '../host/facts.ts'
+import { addressesOf, type HostFacts } from '../host/facts.ts'
 import { addressIn } from '../host/hosts-file.ts'
+import { isOwnName } from '../observe/endpoint-choice.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 
-type Observed = Pick<ObservedCluster, 'endpoint' | 'nodes' | 'facts' | 'usingOldAddress'>
+type Observed = Pick<ObservedCluster, 'endpoint' | 'nodes' | 'facts' | 'usingOldAddress' | 'configuration'>
+
+/** The apiserver's address, if it does not listen on all of them. */
+function boundAddress(own: HostFacts | undefined): string | undefined {
+  const bound = flagIn(own?.pods ?? {}, 'kube-apiserver', 'bind-address')
+  return bound === '0.0.0.0' || bound === '::' ? undefined : bound
+}
 
 /** A master's load balancer reaches the local apiserver over loopback. Pure. */
-export const bindingProblems = ({ nodes, facts }: Observed): Problem[] =>
+export const bindingProblems = ({ endpoint, nodes, facts }: Observed): Problem[] =>
   nodes.filter(isMaster).flatMap(({ name }) => {
-    const bound = flagIn(facts.get(name)?.pods ?? {}, 'kube-apiserver', 'bind-address') ?? '0.0.0.0'
-    if (['0.0.0.0', '::'].includes(bound)) return []
+    const own = facts.get(name)
+    const bound = boundAddress(own)
+    if (!own || !bound) return []
+    const isShared =
+      own.ports.filter((port) => port === endpoint.port).length > 1 || own.vipDaemons.includes('keepalived')
     return error(
       `nodes.${name}`,
       `the apiserver on ${name} listens only on ${bound}, so its load balancer could not reach it`,
-      'Remove `--bind-address` from its manifest and from kubeadm-config.',
+      isShared
+        ? `Keep \`--bind-address\` while your own load balancer uses port ${endpoint.port} on this host, or the apiserver will not start. With several masters, omit --balancer to keep that endpoint. Otherwise, move it and its clients to another port first.`
+        : 'Remove `--bind-address` from its manifest and from kubeadm-config.',
     )
   })
+
+/** What changes for clients when Holdfast starts to route the API. Pure. */
+export function reroutingWarnings(
+  { endpoint, configuration, nodes, facts, usingOldAddress }: Observed,
+  balancer?: BalancerSpec,
+): Problem[] {
+  const isRenamed =
+    usingOldAddress.includes('kubeadm') &&
+    isOwnName(endpoint.name) &&
+    configuration.controlPlaneEndpoint !== hostPortOf(endpoint)
+  const audited = nodes.filter(
+    ({ name, targets }) =>
+      targets.length === 0 && flagIn(facts.get(name)?.pods ?? {}, 'kube-apiserver', 'audit-policy-file'),
+  )
+  const renamed = warning(
+    'endpoint',
+    `admin.conf and the \`kubeadm join\` command will use ${endpoint.name}, which only the current nodes can resolve`,
+    "Existing kubeconfigs keep working. On other machines, map that name to a master's address in /etc/hosts, or use `holdfast export kubeconfig`.",
+  )
+  const proxied = warning(
+    'cluster.spec.balancer',
+    "audit logs will show a master's address instead of the client's for requests from outside the cluster",
+    'To keep client addresses, set `balancer.redirect: false` with `holdfast edit cluster`.',
+  )
+  return [
+    ...(isRenamed ? [renamed] : []),
+    ...(audited.length > 0 && balancer?.redirect !== false ? [proxied] : []),
+  ]
+}
 
 /** kube-proxy restarts with the endpoint name on every node, so every Ready node must resolve it first. Pure. */
 export const unreachedProblems = ({ endpoint, nodes, usingOldAddress }: Observed): Problem[] =>
   nodes
     .filter(({ unreachable, notReady }) => unreachable && !notReady && usingOldAddress.includes('kube-proxy'))
-    .map(({ name, address }) =>
+    .map(({ name, address, sshRemedy = 'Restore SSH access.' }) =>
       error(
         `nodes.${name}`,
         `${name} is Ready but unreachable over SSH, so its kube-proxy would fail to resolve ${endpoint.name}`,
-        `Restore SSH access. If its SSH address is not ${address}, set it with \`holdfast edit cluster\`.`,
+        `${sshRemedy} If its SSH address is not ${address}, set it with \`holdfast edit cluster\`.`,
       ),
     )
 
@@ -92,17 +132,20 @@ export function portProblems(
   wanted: readonly string[],
   balancer?: BalancerSpec,
 ): Problem[] {
+  const { port } = endpoint
+  // The administrator's load balancer has the same port on another address.
+  if (endpoint.existing && [...facts.values()].some(boundAddress)) return []
   return nodes.flatMap((node) => {
     const { name, manifests, targets, gateway } = node
-    if (targets.length > 0 || gateway) return []
-    const route = apiRoute(node, nodes, wanted, balancer)
-    const listens = wanted.includes(name) || route.targets.length > 0 || route.gateway
-    const port = manifests.includes('kube-apiserver') ? masterPort : endpoint.port
+    // On a master, the load balancer takes any free port.
+    if (targets.length > 0 || gateway || manifests.includes('kube-apiserver')) return []
+    const route = endpoint.existing ? undefined : apiRoute(node, nodes, wanted, balancer)
+    const listens = wanted.includes(name) || node.isInPool || route?.targets.length || route?.gateway
     if (!listens || !facts.get(name)?.ports.includes(port)) return []
     return error(
       `nodes.${name}`,
       `a process on ${name} is listening on port ${port}, which the API needs`,
-      port === endpoint.port && usesOwnListener(node, facts)
+      usesOwnListener(node, facts)
         ? `kubelet reaches the API through that process, so do not stop it yet. First set a master's address in the host's /etc/kubernetes/kubelet.conf, and in the kube-proxy ConfigMap if kube-proxy uses it too, and restart both. Then stop it.`
         : 'Find it with `ss -ltnp`, then stop it or move it to another port.',
     )

@@ -1,7 +1,6 @@
 import { basename } from 'node:path'
 import { error, type Problem } from '../../../base/errors.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
-import { ownApiserver } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn, sparesToCheck } from '../../../core/plan/convert.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
@@ -9,12 +8,11 @@ import { cniConfigFile } from '../../../kube/network/cni.ts'
 import { mastersAmong } from '../../../spec/host-roles.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
-import { masterPort } from '../balancer/gateway.ts'
 import type { Access } from '../observe/access.ts'
 import { endpointName } from '../observe/endpoint-choice.ts'
 import { type HostsObservation, isBootstrapping, isForeign, observeHosts } from '../observe/hosts.ts'
 import { readSharedKubeletConfig } from '../observe/installation.ts'
-import { balancerTargets, type ObservedCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { connectionProblems, neededConnections, type Peer, vrrpProblems } from './connectivity.ts'
 import { initPreflight } from './kubeadm.ts'
 import { prerequisiteProblems } from './prerequisites.ts'
@@ -50,7 +48,7 @@ async function examine(
   const examined = peers
     .filter(({ isNew }) => isNew)
     .map(async ({ host, role }) => {
-      const { files = [], manifests = [], balancer } = facts.get(host.name) ?? {}
+      const { files = [], manifests = [] } = facts.get(host.name) ?? {}
       const found = await examineHost(host, {
         name: host.name,
         willBeMaster: role === 'master',
@@ -58,17 +56,15 @@ async function examine(
         isNew: !files.includes('kubelet.conf'),
         isFirstMaster: !observed && host.name === mastersAmong(spec.hosts ?? [])[0]?.name,
       })
-      // A master's own components may listen on the ports that they need, and so may a spare's load balancer.
-      if (masterManifests.some((one) => manifests.includes(one))) return { ...found, ports: [] }
-      const isOwn = (port: number): boolean =>
-        port === masterPort && balancerTargets(balancer).includes(ownApiserver)
-      return { ...found, ports: found.ports.filter((port) => !isOwn(port)) }
+      // A master's own components may listen on the ports that they need.
+      return masterManifests.some((one) => manifests.includes(one)) ? { ...found, ports: [] } : found
     })
   const apiPort = observed?.endpoint.port ?? spec.api.port
   const problems = hostProblems(await Promise.all(examined), {
     ...spec,
     clusterVersion: observed?.version,
     apiPort,
+    keepsEndpoint: observed?.endpoint.existing !== undefined,
   })
   const connections = neededConnections(peers, apiPort, spec.networking.kind === 'vxlan')
   const installed = peers.filter(({ host, isNew }) => {
@@ -165,7 +161,9 @@ async function prerequisites(
   const found = await mapLimit(hosts, hostsAtOnce, ({ name, address, role }) => {
     const isAdded = added.includes(name)
     const getsRedirect =
-      role !== 'node' && (isAdded || (routed.includes(name) && facts.get(name)?.balancer === undefined))
+      !observed?.endpoint.existing &&
+      role !== 'node' &&
+      (isAdded || (routed.includes(name) && facts.get(name)?.balancer === undefined))
     return prerequisiteProblems(access.hostOf(name, address), {
       needsNft: isAdded || getsRedirect,
       endpoint: getsRedirect ? endpoint : undefined,

@@ -6,7 +6,7 @@ import type { StateStore } from '../../../state/store/store.ts'
 import { splitBrainProblems } from '../checks/split-brain.ts'
 import type { Access } from '../observe/access.ts'
 import type { HostsObservation } from '../observe/hosts.ts'
-import { balancerProblems } from './balancer.ts'
+import { balancerProblems, joinProblems } from './balancer.ts'
 import { refusals } from './cluster.ts'
 import { fencingProblems } from './fencing.ts'
 import { bootstrapProblems, newHostPreflight, takeoverProblems } from './new-hosts.ts'
@@ -41,6 +41,7 @@ export async function preflight(
     ...(await newHostPreflight(access, cluster, observation, steps)),
     ...(nodesIn(steps, 'install-programs').length > 0 ? unsupported(kubernetesVersion) : []),
     ...(await balancerProblems(access, cluster, observed)),
+    ...(observed ? await joinProblems(access, cluster, observed, nodesIn(steps, 'join-hosts')) : []),
     ...(await fencingProblems(access, declaration, facts)),
   ]
 }

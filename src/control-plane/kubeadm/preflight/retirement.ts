@@ -10,20 +10,25 @@ import {
   type StaticPod,
 } from '../../../kube/kubeadm/static-pod.ts'
 import type { HostFacts } from '../host/facts.ts'
+import { kubeVipImage } from '../host/kube-vip.ts'
 import { manifestsFolder } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
+import { runningKubeVip } from '../manifests/kube-vip.ts'
 import { deletedWithMaster } from '../manifests/needed-files.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 
 /**
- * Other static pods keep running on a demoted master, but lose its files. kube-vip would then keep its credentials in
- * memory, and could move the VIP to a host without an apiserver. Changes nothing.
+ * Other static pods keep running on a demoted master, but lose its files. Only kube-vip is stopped, which is safe
+ * while another master runs it. Changes nothing.
  */
 export async function retirementProblems(
   hostOf: (name: string, address: string) => Host,
   { nodes, facts }: ObservedCluster,
   leaving: readonly string[],
 ): Promise<Problem[]> {
+  const keepsVip = nodes.some(
+    ({ name }) => !leaving.includes(name) && runningKubeVip(facts.get(name)).length > 0,
+  )
   const found = nodes.map(async ({ name, internalIp }) => {
     const own = facts.get(name)
     const paths = own && leaving.includes(name) ? otherManifests(own) : []
@@ -32,7 +37,7 @@ export async function retirementProblems(
       const manifests = await readFiles(hostOf(name, internalIp), paths)
       return [...manifests].flatMap(([path, text]) => {
         const file = deletedMountOf(podIn(text), own)
-        if (!file) return []
+        if (!file || (keepsVip && kubeVipImage.test(text))) return []
         return error(
           `nodes.${name}`,
           `the static pod ${path} on ${name} mounts ${file}, which only masters keep`,

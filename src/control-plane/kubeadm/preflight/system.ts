@@ -7,7 +7,6 @@ import { bridgeFilter, bridgeFilterModule } from '../../../kube/network/cni.ts'
 import { overlap, tryRange } from '../../../spec/cidr.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { BalancerSpec, ClusterSpec } from '../../../spec/types.ts'
-import { masterPort } from '../balancer/gateway.ts'
 import { agentUnit, bootstrapMark, manifestsFolder } from '../host/paths.ts'
 import { firewalldRemedy } from './firewalld.ts'
 import { dropsPods } from './forwarding.ts'
@@ -127,7 +126,7 @@ function overlaps(one: string, other: string): boolean {
   return a !== undefined && b !== undefined && overlap(a, b)
 }
 
-const masterPorts = [ports.etcd.main.client, ports.etcd.main.peer, 10257, 10259, masterPort]
+const masterPorts = [ports.etcd.main.client, ports.etcd.main.peer, 10257, 10259]
 
 /** Whether a host gets a load balancer, or the nginx that others share. */
 const listensForApi = (name: string, isMaster: boolean, balancer: BalancerSpec | undefined): boolean =>
@@ -186,9 +185,11 @@ export function hostProblems(
     balancer,
     clusterVersion = kubernetesVersion,
     apiPort = ports.apiserver,
+    keepsEndpoint = false,
   }: Pick<ClusterSpec['spec'], 'kubernetesVersion' | 'networking' | 'balancer'> & {
     clusterVersion?: string | undefined
     apiPort?: number
+    keepsEndpoint?: boolean
   },
 ): Problem[] {
   return hosts.flatMap((host) => {
@@ -222,7 +223,7 @@ export function hostProblems(
         'Set `staticPodPath` to that directory in /var/lib/kubelet/config.yaml, and restart kubelet.',
       )
     if (isNew) problems.push(...newHostProblems(host, kubernetesVersion, networking))
-    const servesApi = listensForApi(name, willBeMaster, balancer)
+    const servesApi = keepsEndpoint ? willBeMaster : listensForApi(name, willBeMaster, balancer)
     const needed = [
       ...(isNew ? [ports.kubelet] : []),
       ...(isNew && servesApi ? [apiPort] : []),

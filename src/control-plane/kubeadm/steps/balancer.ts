@@ -10,7 +10,7 @@ import { isMaster } from '../../../core/plan/host-node.ts'
 import { KubeApiError, type KubeConnection, kubeApi } from '../../../kube/api/api.ts'
 import { assignSlots, readinessPath, renderHaproxy, unprivilegedId } from '../../../kube/balancer/render.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
-import { healthPort, masterPort } from '../balancer/gateway.ts'
+import { healthPort, noRedirectMark } from '../balancer/gateway.ts'
 import { probes, provideRoot, removeServices } from '../balancer/rooted-service.ts'
 import { balancerError } from '../checks/balancer.ts'
 import { proxyOn } from '../connect/clients.ts'
@@ -77,6 +77,9 @@ export interface BalancerPlace {
     nodes: readonly string[]
     names: readonly string[]
     shared?: string | undefined
+    /** Where HAProxy listens. */
+    masterPort: number
+    skipsRedirect: boolean
   }
 }
 
@@ -93,7 +96,7 @@ export async function startBalancer(
 ): Promise<void> {
   const root = await provideRoot(host, balancerFolder, () => context.haproxy(host), probes.haproxy)
   const ready = await context.readyMaster()
-  const endpoint = master ? { address: '0.0.0.0', port: masterPort } : { address: '127.0.0.1', port }
+  const endpoint = master ? { address: '0.0.0.0', port: master.masterPort } : { address: '127.0.0.1', port }
   const config = renderHaproxy({
     endpoint,
     apiserverPort: port,
@@ -108,7 +111,9 @@ export async function startBalancer(
     uid: unprivilegedId,
     gid: unprivilegedId,
   })
-  await host.writeFile(balancerConfig, config, { mode: 0o644 })
+  await host.writeFile(balancerConfig, `${config}${master?.skipsRedirect ? noRedirectMark : ''}`, {
+    mode: 0o644,
+  })
   await host.writeFile(unitFile(unit), unitText(root), { mode: 0o644 })
   await host.run(['sh', '-c', startScript, 'sh', root])
   const connection = { ...ready.connection, proxy: await proxyOn(host, [endpoint.port, port]) }
@@ -177,7 +182,7 @@ async function giveUp(host: Host, error: unknown): Promise<never> {
  */
 function redirectScript(
   port: number,
-  { address, nodes, names, shared }: NonNullable<BalancerPlace['master']>,
+  { address, nodes, names, shared, masterPort, skipsRedirect }: NonNullable<BalancerPlace['master']>,
 ): string {
   const handOver = `tcp dport ${port} tcp flags & (syn | ack) == syn tproxy to :${masterPort}`
   const others = new Set([...names, shared ?? ''].filter((one) => isIPv4(one) && !one.startsWith('127.')))
@@ -193,6 +198,7 @@ table ip ${table} {
   }
 }
 END
+${skipsRedirect ? 'exit 0' : ''}
 nft -f - <<'END' || :
 table ip ${table} {
   chain from-outside {

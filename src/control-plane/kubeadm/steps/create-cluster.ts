@@ -264,7 +264,8 @@ async function joinHost(
   host: Host,
   { name, address, token, observed, via }: Join,
 ): Promise<void> {
-  await agents.run(host, 'name-endpoint', { name: observed.endpoint.name, address: via })
+  if (!observed.endpoint.existing)
+    await agents.run(host, 'name-endpoint', { name: observed.endpoint.name, address: via })
   const own = await ownAddress(host, address)
   await host.writeFile(discoveryFile, discoveryWith(observed, token))
   const configuration = {

@@ -19,7 +19,7 @@ import {
   writeClusterConfiguration,
 } from '../../../kube/kubeadm/cluster-configuration.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
-import { startGateway, stopGateway } from '../balancer/gateway.ts'
+import { masterPortFor, startGateway, stopGateway } from '../balancer/gateway.ts'
 import { urlOf } from '../observe/endpoint-choice.ts'
 import { configMapPath, type ObservedCluster } from '../observe/observe.ts'
 import { checkBalancer, startBalancer, stopBalancer } from './balancer.ts'
@@ -111,8 +111,8 @@ export const hostsFileCacheMs = 5_000
 export async function routeApi(
   context: StepContext,
   { node, host }: ConnectedNode,
-  { endpoint, nodes }: ObservedCluster,
-  { address, targets, gateway }: ApiRoute,
+  { endpoint, nodes, facts }: ObservedCluster,
+  { address, targets, gateway, skipsRedirect }: ApiRoute,
 ): Promise<void> {
   const { name, port } = endpoint
   const master = {
@@ -120,6 +120,8 @@ export async function routeApi(
     nodes: nodes.map((other) => other.address),
     names: node.certificateNames,
     shared: gateway?.address,
+    masterPort: masterPortFor(facts.get(node.name)?.balancer, facts.get(node.name)?.ports ?? []),
+    skipsRedirect: skipsRedirect === true,
   }
   if (targets.length > 0)
     await startBalancer(context, host, { port, targets, ...(targets.includes(ownApiserver) && { master }) })

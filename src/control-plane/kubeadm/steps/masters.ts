@@ -10,6 +10,7 @@ import { imagesIn, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
 import type { KubeadmInput } from '../agent/kubeadm.ts'
 import { editsFileOn } from '../host/facts.ts'
 import { inheritedEditsFile, keyHistoryFile } from '../host/paths.ts'
+import { kubeVipFor } from '../manifests/kube-vip.ts'
 import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
 import { manifestsFor, masterHost, peerUrl } from '../manifests/new-manifests.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -42,13 +43,15 @@ export async function prepareMasters(context: StepContext, names: readonly strin
   const observed = await context.observe()
   const model = workingMaster(context, observed)
   const { pods } = masterHost(observed, model.node)
-  const images = imagesIn(pods)
   const joining = nodesNamed(context, observed, names).map(({ node, host }) => ({
     host,
     input: kubeadmInput(context, observed, node),
+    images: [...imagesIn(pods), ...kubeVipFor(observed, node).images],
   }))
   // First, so that no host gets keys unless all can run a control plane.
-  await Promise.all(joining.map(({ host, input }) => agents.run(host, 'pull-images', { ...input, images })))
+  await Promise.all(
+    joining.map(({ host, input, images }) => agents.run(host, 'pull-images', { ...input, images })),
+  )
   const history = (observed.facts.get(model.node.name)?.files ?? [])
     .map(inKubernetes)
     .filter((path) => path === keyHistoryFile)
@@ -96,7 +99,8 @@ export async function copyFromMaster(
     await agents.run(host, 'write-files', {
       files: await agents.run(model.host, 'read-files', { paths: copies }),
     })
-  if (blanks.length > 0) await agents.run(host, 'write-files', { files: blanks })
+  const generated = [...blanks, ...kubeVipFor(observed, node).files]
+  if (generated.length > 0) await agents.run(host, 'write-files', { files: generated })
   if (edits) {
     const files = await agents.run(model.host, 'read-files', { paths: [edits] })
     await agents.run(host, 'write-files', {
@@ -150,12 +154,20 @@ async function startMaster(
   const nodes = observed.nodes.map((other) => (other.name === node.name ? asMaster(other) : other))
   // A spare already runs keepalived. A worker gets it in a later step, together with the other masters' new peers.
   const balancer = node.isInPool && node.gateway ? context.cluster.spec.balancer : undefined
-  await routeApi(context, { node, host }, observed, apiRoute(asMaster(node), nodes, context.wanted, balancer))
-  await restartKubelet(context, { node, host })
+  const isRouted = !observed.endpoint.existing
+  if (isRouted) {
+    await routeApi(
+      context,
+      { node, host },
+      observed,
+      apiRoute(asMaster(node), nodes, context.wanted, balancer),
+    )
+    await restartKubelet(context, { node, host })
+  }
   await context.agents.run(host, 'start-pods', { manifests: controllers })
   const api = await context.api()
   // The label comes last, because it marks the master as fully set up.
-  await restartKubeProxy(api, node.name)
+  if (isRouted) await restartKubeProxy(api, node.name)
   await markNode(api, node.name, {
     isMaster: true,
     isTainted: taintsNewMasters(observed.nodes, context.wanted),

@@ -31,11 +31,12 @@ export async function removeHosts(context: StepContext, names: readonly string[]
     const isOurs = (own: HostFacts): boolean => !isForeign(name, own, observed)
     if (node ? !node.unreachable : await readHostFacts(host).then(isOurs, () => false)) {
       context.progress('running kubeadm reset')
-      await context.agents.run(host, 'name-endpoint', {
-        name: observed.endpoint.name,
-        address: undefined,
-        isReleased: true,
-      })
+      if (!observed.endpoint.existing)
+        await context.agents.run(host, 'name-endpoint', {
+          name: observed.endpoint.name,
+          address: undefined,
+          isReleased: true,
+        })
       if (observed.facts.get(name)?.fingerprint) await context.agents.run(host, 'forget-settings')
       await removeAgent(context, host)
       await host.run(['sh', '-c', resetScript, 'sh', context.cluster.spec.networking.serviceCidr], {

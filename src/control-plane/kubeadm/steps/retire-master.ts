@@ -11,7 +11,7 @@ import { type ConnectedNode, nodesNamed, type StepContext, workingMaster } from 
 /** Demotes masters to workers or spares while their pods keep running. An unreachable one only loses its member. */
 export async function retireMasters(context: StepContext, names: readonly string[]): Promise<void> {
   const observed = await context.observe()
-  const { name } = observed.endpoint
+  const { name, existing } = observed.endpoint
   for (const leaving of nodesNamed(context, observed, names)) {
     const { node, host } = leaving
     if (node.unreachable) {
@@ -24,13 +24,14 @@ export async function retireMasters(context: StepContext, names: readonly string
       await context.agents.run(host, 'stand-by')
       continue
     }
-    await context.agents.run(host, 'name-endpoint', {
-      name,
-      address: workingMaster(context, observed, node.name).node.address,
-    })
+    if (!existing)
+      await context.agents.run(host, 'name-endpoint', {
+        name,
+        address: workingMaster(context, observed, node.name).node.address,
+      })
     await pointKubelet(context, leaving, urlOf(observed.endpoint))
     await leaveControlPlane(context, observed, leaving, { keepsData: true })
-    await becomeWorker(context, observed, leaving)
+    if (!existing) await becomeWorker(context, observed, leaving)
   }
 }
 

@@ -84,7 +84,7 @@ export async function startAgents(context: StepContext, names: readonly string[]
       observed.nodes,
     )
     await agents.install(host)
-    if (node.endpointAddress)
+    if (node.endpointAddress && !observed.endpoint.existing)
       await agents.run(host, 'name-endpoint', { name: observed.endpoint.name, address: node.endpointAddress })
     if (node.endpointAddress && isOutdated(observed.facts.get(node.name)?.balancer))
       await routeApi(context, { node, host }, observed, { ...node, address: node.endpointAddress })

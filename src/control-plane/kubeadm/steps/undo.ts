@@ -103,8 +103,9 @@ export async function restoreEndpoint(context: StepContext, names: readonly stri
   const observed = await context.observe()
   const api = await context.api()
   const nodes = nodesNamed(context, observed, names)
-  await setServers(api, observed, original.servers)
-  for (const { node, host } of nodes) {
+  const isRouted = !observed.endpoint.existing
+  if (isRouted) await setServers(api, observed, original.servers)
+  for (const { node, host } of isRouted ? nodes : []) {
     context.progress(node.name)
     // A node that joined later gets the server that a new node would have used.
     const { servers, endpointAddress } = original.nodes[node.name] ?? {

@@ -79,7 +79,11 @@ async function upgradeNode(
   await host.run(['kubeadm', 'upgrade', ...verb, `--skip-phases=${skipped}`, `--patches=${patchesFolder}`], {
     timeoutMs: upgradeTimeoutMs,
   })
-  if (isMaster(node)) await untilReady(context, host)
+  if (isMaster(node)) {
+    await untilReady(context, host)
+    // kubeadm has renewed the certificates.
+    await context.agents.run(host, 'restart-certificate-users')
+  }
 
   await upgradeKubelet(context, one, installation, version)
   await untilBack(context, node.name, version)

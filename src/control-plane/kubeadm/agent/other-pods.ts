@@ -1,0 +1,95 @@
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { rmdir } from 'node:fs/promises'
+import { until } from '../../../base/until.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import { inKubernetes, isWithin } from '../../../kube/kubeadm/paths.ts'
+import { kubeVipImage, standbyFolder } from '../host/kube-vip.ts'
+import { manifestsFolder } from '../host/paths.ts'
+import { masterFiles } from '../manifests/needed-files.ts'
+import { textOf } from './files.ts'
+import { moveIfThere, signalProcess } from './static-pods.ts'
+
+/** An administrator's static pods that depend on this host's control plane. */
+
+const standby = inKubernetes(standbyFolder)
+const graceful = { timeoutMs: 15_000, everyMs: 200 }
+
+const manifestNames = (folder: string): string[] =>
+  (existsSync(folder) ? readdirSync(folder, { withFileTypes: true }) : []).flatMap((entry) =>
+    entry.isDirectory() || entry.name.startsWith('.') ? [] : entry.name,
+  )
+
+const runningKubeVip = (): string[] =>
+  manifestNames(manifestsFolder).filter((name) =>
+    kubeVipImage.test(textOf(`${manifestsFolder}/${name}`) ?? ''),
+  )
+
+/** Call this once the apiserver is ready, because in BGP mode kube-vip attracts traffic immediately. */
+export async function startKubeVip(): Promise<void> {
+  if (runningKubeVip().length > 0) return
+  for (const name of manifestNames(standby))
+    await moveIfThere(`${standby}/${name}`, `${manifestsFolder}/${name}`)
+  await rmdir(standby).catch(() => {})
+}
+
+/** Keeps the manifest. kube-vip gets time to remove the VIP and to release its lease. */
+export async function stopKubeVip(): Promise<void> {
+  const names = runningKubeVip()
+  for (const name of names) await moveIfThere(`${manifestsFolder}/${name}`, `${standby}/${name}`)
+  if (names.length > 0) await terminate(staticPodProcesses().filter(({ program }) => program === 'kube-vip'))
+}
+
+/** Such pods usually read a certificate once, and would keep using it until it expires. kubelet restarts them. */
+export const restartCertificateUsers = (): Promise<void> => terminate(certificateUsers(staticPodProcesses()))
+
+export interface PodProcess {
+  pid: number
+  podUid: string
+  /** Linux truncates it to 15 characters. */
+  program: string
+  /** The text of /proc/PID/mountinfo. */
+  mounts: string
+}
+
+/** The processes that mount a master's certificates or kubeconfigs, except in control plane pods. Pure. */
+export function certificateUsers(processes: readonly PodProcess[]): PodProcess[] {
+  const components = processes.filter(({ program }) =>
+    masterManifests.some((name) => name.slice(0, 15) === program),
+  )
+  // The source of a bind mount is relative to its file system, and has a suffix once the file has been replaced.
+  const sourcesIn = (mounts: string): string[] =>
+    [...mounts.matchAll(/^(?:\S+ ){3}\S*(\/etc\/kubernetes(?:\/\S+?)??)(?:\/\/deleted)? /gm)].map(
+      ([, path = '']) => path,
+    )
+  return processes.filter(
+    ({ podUid, mounts }) =>
+      !components.some((component) => component.podUid === podUid) &&
+      sourcesIn(mounts).some((path) => masterFiles.some((file) => isWithin(file, path))),
+  )
+}
+
+const staticPodProcesses = (): PodProcess[] =>
+  readdirSync('/proc').flatMap((pid) => {
+    try {
+      const read = (name: string): string => readFileSync(`/proc/${pid}/${name}`, 'utf8')
+      // Only static pods have a UID without dashes.
+      const podUid = /^\d+$/.test(pid) && /pod[0-9a-f]{32}/.exec(read('cgroup'))?.[0]
+      if (!podUid) return []
+      return {
+        pid: Number(pid),
+        podUid,
+        program: read('comm').trim(),
+        mounts: read('mountinfo'),
+      }
+    } catch {
+      // The process has just exited.
+      return []
+    }
+  })
+
+async function terminate(processes: readonly PodProcess[]): Promise<void> {
+  const running = (): PodProcess[] => processes.filter(({ pid }) => existsSync(`/proc/${pid}`))
+  for (const { pid } of running()) signalProcess(pid, 'SIGTERM')
+  await until(() => running().length === 0, graceful)
+  for (const { pid } of running()) signalProcess(pid, 'SIGKILL')
+}
