@@ -1,5 +1,6 @@
 import { askForMfaCodesWith } from '../base/aws/credentials.ts'
 import { HoldfastError, InvalidInputError } from '../base/errors.ts'
+import { takeSudoPassword } from '../base/exec/sudo-password.ts'
 import type { Home } from '../base/system/home.ts'
 import { workFor } from '../base/system/owner.ts'
 import type { Cluster, Operation, RestoreHooks } from '../operations/operation.ts'
@@ -75,6 +76,7 @@ export function createCli(given: Io): Cli {
   workFor(given.caller?.uid ?? 0)
   const io = withCommandName(given)
   askForMfaCodesWith(io.ask)
+  takeSudoPassword(io.env, io.askSecret)
   let home: Home | undefined
   const cli: Cli = {
     io,

@@ -37,6 +37,8 @@ export interface Io {
   confirm?: (request: string) => Promise<boolean>
   /** Prompts for a line of text; resolves to undefined without an answer. Undefined in non-interactive sessions. */
   ask?: (request: string) => Promise<string | undefined>
+  /** Like `ask`, without echo. */
+  askSecret?: Io['ask']
   /** Calls back on each Ctrl-C until the returned function is called. */
   onInterrupt(callback: () => void): () => void
   /** Exits the process immediately. */
@@ -113,13 +115,15 @@ export function processIo(): Io {
   let userHome: string | undefined
   /** Standard error is buffered during a prompt, because a spinner would draw over it. */
   let held: string[] | undefined
-  const ask = async (request: string): Promise<string | undefined> => {
-    held = []
-    const answer = await readAnswer(request, AbortSignal.timeout(answerTimeoutMs))
-    process.stderr.write(held.join(''))
-    held = undefined
-    return answer
-  }
+  const holdingOutput =
+    (read: typeof readAnswer) =>
+    async (request: string): Promise<string | undefined> => {
+      held = []
+      const answer = await read(request, AbortSignal.timeout(answerTimeoutMs))
+      process.stderr.write(held.join(''))
+      held = undefined
+      return answer
+    }
   // `holdfast get … | head` closes the pipe early. That is not an error.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE') process.exit(0)
@@ -139,7 +143,9 @@ export function processIo(): Io {
     },
     caller,
     attach,
-    ...(isatty(0) && isatty(2) ? { confirm, ask } : {}),
+    ...(isatty(0) && isatty(2)
+      ? { confirm, ask: holdingOutput(readAnswer), askSecret: holdingOutput(readSecret) }
+      : {}),
     onInterrupt(callback) {
       process.on('SIGINT', callback)
       process.on('SIGTERM', callback)
@@ -162,6 +168,25 @@ async function readAnswer(request: string, signal?: AbortSignal): Promise<string
   const terminal = createInterface({ input: process.stdin, output: process.stderr })
   const answer = await terminal.question(`${request} `, { signal }).catch(() => undefined)
   terminal.close()
+  return answer
+}
+
+/** Erases its prompt afterwards, because spinners are redrawn relative to the cursor. */
+async function readSecret(request: string, signal?: AbortSignal): Promise<string | undefined> {
+  const { createInterface } = await import('node:readline/promises')
+  // Without an output, readline edits the line but shows nothing.
+  const terminal = createInterface({ input: process.stdin, terminal: true, historySize: 0, signal })
+  terminal.on('SIGINT', () => {
+    terminal.close()
+    process.kill(process.pid, 'SIGINT')
+  })
+  process.stderr.write(`${request} `)
+  const answer = await new Promise<string | undefined>((resolve) => {
+    terminal.once('line', resolve).once('close', () => resolve(undefined))
+  })
+  terminal.close()
+  const wrapped = Math.floor(request.length / (process.stderr.columns || Infinity))
+  process.stderr.write(process.env['TERM'] === 'dumb' ? '\n' : `\r${'\u001b[A'.repeat(wrapped)}\u001b[J`)
   return answer
 }
 

@@ -16,12 +16,14 @@ export interface SshOptions {
   silent?: ReturnType<typeof unreachableHostCache>
 }
 
+export const sshFolder = ({ home }: SshOptions): string => join(home.dir, 'ssh')
+
 export function connectTo(
   { name, role: _, power: _power, ...target }: HostSpec,
   options: SshOptions,
 ): SshHost {
   const host = sshHost(name, target, {
-    folder: join(options.home.dir, 'ssh'),
+    folder: sshFolder(options),
     acceptNewHostKeys: options.acceptNewHostKeys ?? false,
   })
   host.run = queuedRun(target, options.silent?.(JSON.stringify(target), host.run) ?? host.run)

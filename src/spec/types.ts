@@ -99,7 +99,7 @@ export interface HostSpec {
   address: string
   /** A spare is a worker that is prepared to replace a failed master. */
   role: Role | 'spare'
-  /** Default: as in ~/.ssh/config. Users other than root need sudo without a password. */
+  /** Default: as in ~/.ssh/config. Users other than root need sudo. */
   user?: string
   port?: number
   identityFile?: string

@@ -126,7 +126,7 @@ describe('a command over SSH', () => {
   })
 
   test('runs in a terminal', async () => {
-    const words = connect({ user: 'admin' }).command(
+    const words = await connect({ user: 'admin' }).command(
       ['sh', '-c', 'tty; id -u; echo "$1"', 'sh', 'a\nb'],
       true,
     )

@@ -76,6 +76,8 @@ interface LocalCommand {
   exactEnv?: Record<string, string>
   /** An open file for standard input, instead of `options.input`. */
   inputFd?: number
+  /** Receives standard output and standard error as they arrive, unredacted. */
+  onOutput?: (text: string) => void
 }
 
 /** Runs `argv` in its own process group. On timeout the whole group is killed, so a shell leaves no orphans. */
@@ -89,6 +91,7 @@ export async function runCommand(command: LocalCommand): Promise<CommandResult> 
     ownGroup: true,
     env: command.exactEnv ?? { ...process.env, ...options.env },
     input: command.inputFd ?? options.input ?? '',
+    onOutput: command.onOutput,
   })
   if (startError) throw failed(host, shown, undefined, startError.message, secrets, 'could not be started')
   if (timedOut) throw failed(host, shown, undefined, stderr, secrets, `timed out after ${timeoutMs} ms`)

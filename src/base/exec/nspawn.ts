@@ -2,8 +2,9 @@ import { type Host, HostCommandError, type RunOptions } from './host.ts'
 import { runCommand } from './local.ts'
 import { remoteFiles } from './remote-files.ts'
 
-/** The PATH of a login inside a machine. Otherwise nsenter would pass on the caller's. */
-export const machinePath = '/opt/holdfast/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
+/** The PATH of a login inside a machine. Otherwise nsenter would pass on the caller's. Flatcar uses /opt/bin. */
+export const machinePath =
+  '/opt/holdfast/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin'
 
 /**
  * nsenter's arguments to enter the machine whose init process is `pid`. The mount namespace determines the root and

@@ -7,31 +7,33 @@ export const quote = (word: string): string => `'${word.replaceAll("'", `'\\''`)
 
 const defineLineBreak = `eval "$(printf "n='\\n'")"`
 
-/** Runs a script as root, with sudo for other users. The login shell only sees quoted words. */
-function asRoot(script: string): string {
-  const choose = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo -n -H -- "$@"'
+/**
+ * The remote command for `ssh` that runs a script as root. The login shell only sees quoted words.
+ * @param sudo a script that runs "$@" as root, for other users
+ */
+export function asRoot(script: string, sudo?: string): string {
+  const become = sudo ? `${defineLineBreak}; unset p; ${sudo}` : 'exec sudo -n -H -- "$@"'
+  const choose = `if [ "$(id -u)" = 0 ]; then exec "$@"; fi; ${become}`
   return ['exec', ...['sh', '-c', choose, 'sh', 'sh', '-c', script].map(quote)].join(' ')
 }
 
 /**
- * The remote command for `ssh`. It reads a `commandLine` from the first line of stdin unless `line` is given, because
+ * A script for `asRoot`. It reads a `commandLine` from the first line of stdin unless `line` is given, because
  * any user can read a process's arguments. It writes `id` to stdout and stderr before the command starts, and to stderr
  * again after exit code 255, to distinguish that from a failure of `ssh` itself.
  */
-export function wrappedCommand(id: string, line?: string): string {
-  return asRoot(
-    [
-      'cd /',
-      defineLineBreak,
-      line === undefined ? 'IFS= read -r c' : `c=${quote(line)}`,
-      `echo ${id}`,
-      `echo ${id} >&2`,
-      'eval "$c"',
-      's=$?',
-      `[ $s != 255 ] || echo ${id} >&2`,
-      'exit $s',
-    ].join('; '),
-  )
+export function wrapperScript(id: string, line?: string): string {
+  return [
+    'cd /',
+    defineLineBreak,
+    line === undefined ? 'IFS= read -r c' : `c=${quote(line)}`,
+    `echo ${id}`,
+    `echo ${id} >&2`,
+    'eval "$c"',
+    's=$?',
+    `[ $s != 255 ] || echo ${id} >&2`,
+    'exit $s',
+  ].join('; ')
 }
 
 /** `exec` runs only binaries, never shell builtins. */
@@ -42,8 +44,8 @@ export function commandLine(id: string, command: readonly string[], env: Record<
 }
 
 /** The same for a user's terminal, where standard input is the user's. */
-export const terminalCommand = (words: readonly string[]): string =>
-  asRoot(`${defineLineBreak}; export PATH=${quote(machinePath)}; exec ${words.map(quote).join(' ')}`)
+export const terminalScript = (words: readonly string[]): string =>
+  `${defineLineBreak}; export PATH=${quote(machinePath)}; exec ${words.map(quote).join(' ')}`
 
 /** The command's output without that of login scripts; undefined if it did not start. */
 export function afterStart(id: string, text: string): string | undefined {

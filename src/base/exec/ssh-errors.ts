@@ -1,6 +1,7 @@
 import { HoldfastError } from '../errors.ts'
 import { HostCommandError } from './host.ts'
 import { commandStderr } from './ssh-command.ts'
+import { sudoPasswordVariable } from './sudo-password.ts'
 
 /** Where a connection failed, for messages. */
 interface SshPlace {
@@ -8,9 +9,12 @@ interface SshPlace {
   name: string
   /** As passed to `ssh`, for example `admin@10.0.0.5`. */
   address: string
+  /** The error output is that of the `ssh` to its jump host. */
+  isProxy?: boolean
 }
 
-const describe = ({ name, address }: SshPlace): string => (name === address ? name : `${name} (${address})`)
+export const describe = ({ name, address }: SshPlace): string =>
+  name === address ? name : `${name} (${address})`
 
 /** Without the frame of @ signs that `ssh` draws around warnings. */
 const lastLines = (text: string): string =>
@@ -21,7 +25,7 @@ const lastLines = (text: string): string =>
     .join(' ')
     .trim()
 
-/** The error if `ssh` failed before the command started. `written` is its error output or its proxy's. */
+/** The error if `ssh` failed before the command started. `written` is its output or its proxy's. */
 export function notStarted(
   place: SshPlace,
   error: HostCommandError,
@@ -36,7 +40,9 @@ export function notStarted(
       'Check that the host is up and not overloaded.',
     )
   }
-  return error.exitStatus === 255 ? connectionError(place, written) : notRoot(place, written)
+  return error.exitStatus === 255
+    ? connectionError(place, written)
+    : notRoot(place, written, error.exitStatus)
 }
 
 /** The error if the command started. `stderr` is what came after its start. */
@@ -66,12 +72,22 @@ export function commandFailed(
 
 /** Interprets the stderr of `ssh` itself after exit code 255. */
 function connectionError(place: SshPlace, written: string): HoldfastError {
-  const where = describe(place)
+  if (/stdio forwarding (request )?failed/i.test(written)) {
+    return unreachable(
+      describe(place),
+      `its jump host cannot connect to it: ${lastLines(written)}`,
+      'Check that the host is up, and that AllowTcpForwarding and PermitOpen on the jump host allow the connection.',
+    )
+  }
+  const where = `${describe(place)}${place.isProxy ? '’s jump host' : ''}`
   if (/HOST IDENTIFICATION HAS CHANGED/.test(written)) return keyChanged(where, written)
   if (/host key is known|Host key verification failed/.test(written)) {
     return new HoldfastError('host-key-unknown', `The SSH host key of ${where} is not known yet`, {
+      // Holdfast's options do not apply to a ProxyJump in the user's configuration.
       remedy:
-        'Connect once with `ssh` and verify the key, or use --accept-new-host-keys to trust its current key.',
+        place.isProxy && !/host key is known/.test(written)
+          ? 'Connect to the jump host once with `ssh`, and verify its key.'
+          : 'Connect once with `ssh` and verify the key, or use --accept-new-host-keys to trust its current key.',
     })
   }
   if (/Permission denied|Too many authentication failures|no mutual signature/i.test(written)) {
@@ -99,7 +115,9 @@ function keyChanged(where: string, written: string): HoldfastError {
   return new HoldfastError(
     'host-key-changed',
     `The SSH host key of ${where} has changed. This may be a different machine`,
-    { remedy: `If the host was reinstalled, remove its old key: ${command}` },
+    {
+      remedy: `If the address moves between hosts, use one host’s own address. If the host was reinstalled, remove its old key: ${command}`,
+    },
   )
 }
 
@@ -107,12 +125,51 @@ const unreachable = (where: string, reason: string, remedy: string) =>
   new HoldfastError('host-unreachable', `${where} cannot be reached over SSH: ${reason}`, { remedy })
 
 /** The login worked, but no command could be started as root. */
-const notRoot = (place: SshPlace, written: string): HoldfastError =>
-  new HoldfastError(
-    'host-login-failed',
-    `Holdfast cannot become root on ${describe(place)}: ${lastLines(written) || 'no reason given'}`,
-    { remedy: 'Log in as root, or allow this user to use `sudo` without a password.' },
-  )
+function notRoot(place: SshPlace, written: string, exitStatus: number): HoldfastError {
+  const reason = lastLines(written) || `the login exited with code ${exitStatus}`
+  // cloud-init and its predecessors name the image's user in a forced command.
+  const [, after, before] =
+    /log ?in as (?:the )?(?:user "?(\w[\w.-]*)|"?(\w[\w.-]*)"? user)/i.exec(written) ?? []
+  const user = after ?? before
+  if (user && user !== 'NONE') return new WrongUserError(place, reason, user)
+  const remedy = /password (has expired|change required)/i.test(written)
+    ? `Run \`ssh ${place.address}\` and change the password.`
+    : /sudo: (command )?not found/.test(written)
+      ? 'Install sudo on the host, or log in as root.'
+      : /sudo/.test(written)
+        ? sudoersRemedy
+        : `Check that \`ssh ${place.address} id\` works, or log in as another user.`
+  return cannotBecomeRoot(place, reason, remedy)
+}
+
+/** The host has named the user to log in as. */
+export class WrongUserError extends HoldfastError {
+  readonly user: string
+
+  constructor(place: SshPlace, reason: string, user: string) {
+    super('host-login-failed', `${describe(place)} refused the SSH login: ${reason}`, {
+      remedy: `Log in as ${user}@${place.address.replace(/.*@/, '')}. In the cluster spec, that is \`user: ${user}\`.`,
+    })
+    this.user = user
+  }
+}
+
+const sudoersRemedy = 'Allow this user to run all commands with `sudo`, or log in as root.'
+
+const cannotBecomeRoot = (place: SshPlace, reason: string, remedy: string): HoldfastError =>
+  new HoldfastError('host-login-failed', `Holdfast cannot become root on ${describe(place)}: ${reason}`, {
+    remedy,
+  })
+
+/** sudo asks for the password before it tells users that they may not use it. */
+export const passwordRejected = (place: SshPlace, written: string): HoldfastError =>
+  /sudoers|not allowed|may not run/.test(written)
+    ? cannotBecomeRoot(place, lastLines(written), sudoersRemedy)
+    : cannotBecomeRoot(
+        place,
+        `sudo rejected the password. ${lastLines(written)}`.trim(),
+        `Check the password that you entered or set in ${sudoPasswordVariable}. Holdfast tried it only once, because repeated failures can lock the account.`,
+      )
 
 const noClient = (): HoldfastError =>
   new HoldfastError('host-packages-missing', '`ssh` is not installed on this workstation.', {

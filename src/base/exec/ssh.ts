@@ -1,56 +1,59 @@
 import { randomBytes } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import type { Duplex } from 'node:stream'
-import { sha256Of } from '../digest.ts'
 import { makeFolder } from '../system/files.ts'
-import { defaultTimeoutMs, type Host, HostCommandError, type RunOptions } from './host.ts'
+import { type CommandResult, defaultTimeoutMs, type Host, HostCommandError, type RunOptions } from './host.ts'
+import { sshConfig } from './known-hosts.ts'
 import { runCommand } from './local.ts'
 import { type ProgramFor, relayThrough } from './relay.ts'
 import { remoteFiles } from './remote-files.ts'
-import { afterStart, commandLine, killScript, quote, terminalCommand, wrappedCommand } from './ssh-command.ts'
-import { commandFailed, notStarted } from './ssh-errors.ts'
+import { runProcess } from './run.ts'
+import { inTurn, startSideSession } from './side-session.ts'
+import { clientArgs, proxyLog, type SshOptions, type SshTarget } from './ssh-client.ts'
+import {
+  afterStart,
+  asRoot,
+  commandLine,
+  killScript,
+  quote,
+  terminalScript,
+  wrapperScript,
+} from './ssh-command.ts'
+import { commandFailed, describe, notStarted, passwordRejected } from './ssh-errors.ts'
+import { type SudoNeeds, sudoPassword } from './sudo-password.ts'
+import { afterPrompt, answerSudo, joinSideSession, promptsIn, sideSession } from './sudo-script.ts'
 
-export interface SshTarget {
-  /** An address, a name or an alias from ~/.ssh/config. */
-  address: string
-  /** Default: from ~/.ssh/config, else the current user. Users other than root need passwordless `sudo`. */
-  user?: string
-  port?: number
-  identityFile?: string
-  /** A host to connect through: `[user@]host[:port]`. */
-  jump?: string
-  /** A `ProxyCommand`: it connects its stdin and stdout to the host. */
-  proxy?: readonly string[]
-}
+export type { SshTarget }
 
-export interface SshOptions {
-  /** Private directory for control sockets and Holdfast's own known_hosts. */
-  folder: string
-  /** Trust a host whose key is not known yet. A changed key is always refused. */
-  acceptNewHostKeys?: boolean
-}
+type Argv = [string, ...string[]]
 
 export interface SshHost extends Host {
   /** Closes the shared connection. It also closes automatically after a minute without commands. */
   close(): Promise<void>
-  /** The argv that runs `words` there as root, for a user's terminal. Any local user can read `words`. */
-  command(words: readonly string[], tty?: boolean): [string, ...string[]]
+  /** The argv that runs `words` there as root. Run it once, within a minute. Any local user can read `words`. */
+  command(words: readonly string[], tty?: boolean): Promise<Argv>
   /** The argv that connects its stdin and stdout to an address through the host. */
-  connection(address: string, port: number): [string, ...string[]]
+  connection(address: string, port: number): Argv
   /** The same as a stream, for protocols in which the client speaks first. The server need not allow forwarding. */
   relay(address: string, port: number): Promise<Duplex>
 }
 
-const connectTimeoutS = 10
 /**
  * sshd allows ten sessions per connection. Beyond that, `ssh` logs in again for each one, which slows them all down
  * so that even more pile up.
  */
 const relaysPerConnection = 6
 const killTimeoutMs = 5_000
-/** A socket's path has at most 104 bytes on some systems, and `ssh` first adds 17 to it. */
-const maxSocketPath = 104 - 17 - 1
+const maxGreetingChars = 64 * 1024
+
+interface Call {
+  command: readonly string[]
+  options: RunOptions
+  inputFd?: number | undefined
+  onOutput?: (text: string) => void
+}
+
+const newId = (): string => randomBytes(8).toString('hex')
 
 /**
  * A host that is reached with the system's `ssh`, so that the user's configuration, agent and known hosts apply.
@@ -65,40 +68,147 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
   const place = { name, address: target.user ? `${target.user}@${target.address}` : target.address }
   /** The number of open relays on each shared connection. Commands use the first connection. */
   const relays = [0]
+  const login = JSON.stringify([target, folder])
+  const sudo = sudoPassword()
+  // A terminal on a connection that this `ssh` moves to the background loses output in OpenSSH 10.
+  const terminal = ['-t', '-o', 'ControlMaster=no']
+  const ssh = (flags: readonly string[], remote: string): Argv => [
+    'ssh',
+    ...flags,
+    ...client,
+    '--',
+    target.address,
+    remote,
+  ]
 
-  async function start(id: string, command: readonly string[], options: RunOptions, inputFd?: number) {
+  /** Starts a `sideSession`, and returns the remote command that uses it. */
+  async function throughSideSession(
+    script: string,
+    { tty = false, password = '' }: SudoNeeds,
+    timeoutMs = defaultTimeoutMs,
+  ) {
+    const id = newId()
+    const argv = ssh(tty ? ['-t', ...terminal, '-e', 'none'] : ['-T'], asRoot(script, sideSession(id)))
+    const pid = await startSideSession(name, argv, id, password, timeoutMs)
+    return asRoot(script, joinSideSession(id, pid, tty))
+  }
+
+  /** @param needs undefined until a command has started. `sudo -n` cannot find out, because PAM may count it as a failure. */
+  async function start(
+    id: string,
+    { command, options, inputFd, onOutput }: Call,
+    needs: SudoNeeds | undefined,
+  ) {
     makeFolder(folder)
     const { env = {}, input = '', ...rest } = options
     const line = commandLine(id, command, env)
     // With a file as standard input, the command has to be an argument.
-    const remote = wrappedCommand(id, inputFd === undefined ? undefined : line)
+    const script = wrapperScript(id, inputFd === undefined ? undefined : line)
+    const [remote, first] = !needs
+      ? [asRoot(script, `export LC_ALL=C; ${answerSudo}`), '']
+      : needs.tty || (needs.password && inputFd !== undefined)
+        ? [await throughSideSession(script, needs, options.timeoutMs), '']
+        : needs.password
+          ? [asRoot(script, `IFS= read -r p; ${answerSudo}`), `${needs.password}\n`]
+          : [asRoot(script), '']
     const { stdout, stderr } = await runCommand({
       host: name,
-      argv: ['ssh', ...client, '-T', '--', target.address, remote],
+      argv: ssh(['-T'], remote),
       shown: command,
-      options: { ...rest, input: `${line}\n${input}` },
+      options: { ...rest, input: `${first}${line}\n${input}` },
       inputFd,
+      onOutput,
     })
-    return { stdout: afterStart(id, stdout) ?? '', stderr: afterStart(id, stderr) ?? '' }
+    const own = afterStart(id, stdout)
+    // A forced command can print a message and exit with 0.
+    if (own === undefined) throw new HostCommandError({ host: name, command: 'ssh', exitStatus: 0, stderr })
+    return { stdout: own, stderr: afterStart(id, stderr) ?? '' }
   }
 
-  async function run(command: readonly [string, ...string[]], options: RunOptions = {}, inputFd?: number) {
-    const id = randomBytes(8).toString('hex')
+  /** Retries only while sudo asks for more, so the command itself runs at most once. */
+  async function attempt(call: Call, needs: SudoNeeds | undefined): Promise<CommandResult> {
+    const id = newId()
+    let output = ''
+    const onOutput = (text: string): void => {
+      if (output.length < maxGreetingChars) output += text
+    }
     try {
-      return await start(id, command, options, inputFd)
+      const begin = () => start(id, { ...call, onOutput }, needs)
+      const result = await (needs?.tty ? inTurn(login, begin) : begin())
+      sudo.needs.set(login, needs ?? {})
+      return result
     } catch (error) {
       if (!(error instanceof HostCommandError)) throw error
       const stderr = afterStart(id, error.stderr)
-      if (stderr === undefined) {
-        const proxied = await readFile(proxyLog(target, folder), 'utf8').catch(() => '')
-        throw notStarted(place, error, proxied || error.stderr, options.timeoutMs ?? defaultTimeoutMs)
+      if (stderr === undefined && !output.includes(`${id}\n`)) {
+        const next = await nextNeeds(error, needs)
+        // `ssh` has already consumed part of a file.
+        if (next !== needs && call.inputFd === undefined) return attempt(call, next)
+        throw await whyNotStarted(error, output, call.options.timeoutMs)
       }
       if (error.exitStatus === undefined) {
-        const kill = ['sh', '-c', killScript, 'sh', id]
-        await start('none', kill, { timeoutMs: killTimeoutMs }).catch(() => {})
+        const command = ['sh', '-c', killScript, 'sh', id]
+        await start('none', { command, options: { timeoutMs: killTimeoutMs } }, needs).catch(() => {})
       }
-      throw commandFailed(place, error, id, stderr)
+      throw commandFailed(place, error, id, stderr ?? '')
     }
+  }
+
+  /** What to try after a command did not start; `needs` itself if nothing would help. */
+  async function nextNeeds({ stderr, exitStatus = 255 }: HostCommandError, needs: SudoNeeds | undefined) {
+    const [account, again] = promptsIn(stderr)
+    if (account === undefined) {
+      if (exitStatus === 255 || needs?.tty) return needs
+      if (/must have a tty/.test(stderr)) return { ...needs, tty: true }
+      // The host's sudoers may have changed.
+      return needs?.password ? needs : undefined
+    }
+    if (!needs?.password) {
+      const check = (password: string) => attempt({ command: ['true'], options: {} }, { ...needs, password })
+      return { ...needs, password: await sudo.verified(account, describe(place), check) }
+    }
+    if (!again && exitStatus === 255) return needs
+    const error = passwordRejected(place, afterPrompt(stderr))
+    sudo.needs.delete(login)
+    sudo.reject(account, error)
+    throw error
+  }
+
+  async function whyNotStarted(error: HostCommandError, output: string, timeoutMs = defaultTimeoutMs) {
+    const proxied = error.exitStatus === 255 && (await proxyOutput(error.stderr))
+    return notStarted(
+      { ...place, isProxy: Boolean(proxied) && !target.proxy },
+      error,
+      proxied || output || error.stderr,
+      timeoutMs,
+    )
+  }
+
+  async function proxyOutput(stderr: string): Promise<string> {
+    if (target.jump || target.proxy) return readFile(proxyLog(target, folder), 'utf8').catch(() => '')
+    const withoutHangup = (text: string) =>
+      text.replace(/^(kex_exchange_identification|Connection closed by).*/gm, '').trim()
+    if (withoutHangup(stderr)) return ''
+    const config = await sshConfig(target)
+    if (['proxyjump', 'proxycommand'].flatMap(config).length === 0) return ''
+    // Only an unshared connection shows the errors of a proxy from the user's configuration.
+    const [program, ...args] = ssh(['-T', '-o', 'ControlPath=none'], 'true')
+    return withoutHangup(
+      (await runProcess(program, args, { timeoutMs: killTimeoutMs, ownGroup: true })).stderr,
+    )
+  }
+
+  const knownNeeds = (): SudoNeeds | undefined =>
+    sudo.needs.get(login) ?? (target.user === 'root' ? {} : undefined)
+
+  async function findNeeds(): Promise<SudoNeeds> {
+    if (!knownNeeds()) await run(['true'])
+    return knownNeeds() ?? {}
+  }
+
+  async function run(command: readonly string[], options: RunOptions = {}, inputFd?: number) {
+    await sudo.answered()
+    return attempt({ command, options, inputFd }, inputFd === undefined ? knownNeeds() : await findNeeds())
   }
 
   return {
@@ -114,73 +224,28 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
           options: { timeoutMs: killTimeoutMs },
         }).catch(() => {})
     },
-    command(words, tty = false) {
-      // A terminal on a connection that this `ssh` moves to the background loses output in OpenSSH 10.
-      const terminal = tty ? ['-t', '-o', 'ControlMaster=no'] : ['-T']
-      return ['ssh', ...terminal, ...client, '--', target.address, terminalCommand(words)]
+    async command(words, tty = false) {
+      const [script, flags, needs] = [terminalScript(words), tty ? terminal : ['-T'], await findNeeds()]
+      if (!needs.tty && !needs.password) return ssh(flags, asRoot(script))
+      const remote = await throughSideSession(script, needs).catch(async (error: HostCommandError) => {
+        throw await whyNotStarted(error, '')
+      })
+      return ssh(flags, remote)
     },
     relay(address, port) {
       makeFolder(folder)
-      const free = relays.findIndex((count) => count < relaysPerConnection)
+      // With side sessions, commands need the whole first connection.
+      const first = knownNeeds()?.tty ? 1 : 0
+      const free = relays.findIndex((count, lane) => lane >= first && count < relaysPerConnection)
       const lane = free < 0 ? relays.length : free
       const count = (change: number): void => {
         relays[lane] = (relays[lane] ?? 0) + change
       }
       count(1)
-      const ssh = ['ssh', ...clientArgs(target, options, lane), '-T', '--', target.address] as const
-      const there: ProgramFor = (words) => [...ssh, `exec ${words.map(quote).join(' ')}`]
+      const argv = ['ssh', ...clientArgs(target, options, lane), '-T', '--', target.address] as const
+      const there: ProgramFor = (words) => [...argv, `exec ${words.map(quote).join(' ')}`]
       return relayThrough(there, address, port, () => count(-1))
     },
     connection: (address, port) => ['ssh', '-W', `${address}:${port}`, ...client, '--', target.address],
   }
 }
-
-const idOf = (target: object): string => sha256Of(JSON.stringify(target)).slice(0, 16)
-
-/** Receives a proxy's error output. `ssh` drops it for shared connections. */
-const proxyLog = (target: SshTarget, folder: string): string => join(folder, `${idOf(target)}.log`)
-
-/** Options and user for `ssh`. The first value of an option wins, and these precede the user's configuration. */
-function clientArgs(target: SshTarget, { folder, acceptNewHostKeys }: SshOptions, lane = 0): string[] {
-  // All paths have the same length, so they all fit if the first one does.
-  const socket = join(folder, lane === 0 ? idOf(target) : idOf([target, lane]))
-  const shared = {
-    BatchMode: 'yes',
-    ConnectTimeout: connectTimeoutS,
-    ServerAliveInterval: 5,
-    ServerAliveCountMax: 3,
-    StrictHostKeyChecking: acceptNewHostKeys ? 'accept-new' : 'yes',
-    // New keys are added to the first file.
-    UserKnownHostsFile: `${configPath(join(folder, 'known_hosts'))} ~/.ssh/known_hosts ~/.ssh/known_hosts2`,
-    // Hides the host's banner, which would look like an error.
-    LogLevel: 'ERROR',
-  }
-  const identity = target.identityFile ? ['-i', target.identityFile, '-o', 'IdentitiesOnly=yes'] : []
-  const login = [...optionArgs(shared), ...identity]
-  // `ProxyJump` would not pass these options on.
-  const jump = target.jump && [
-    ...['ssh', ...login].map((word) => quote(word.replaceAll('%', '%%'))),
-    ...['-W', '[%h]:%p', '--', `ssh://${target.jump}`].map(quote),
-  ]
-  const proxy = jump || target.proxy?.map((word) => quote(word.replaceAll('%', '%%')))
-  const log = quote(proxyLog(target, folder).replaceAll('%', '%%'))
-  return [
-    ...login,
-    ...optionArgs({
-      ControlMaster: 'auto',
-      ControlPath: Buffer.byteLength(socket) > maxSocketPath ? 'none' : configPath(socket),
-      ControlPersist: 60,
-      ClearAllForwardings: 'yes',
-      RemoteCommand: 'none',
-      ...(proxy ? { ProxyCommand: `${proxy.join(' ')} 2>${log}` } : {}),
-    }),
-    ...(target.user ? ['-l', target.user] : []),
-    ...(target.port ? ['-p', `${target.port}`] : []),
-  ]
-}
-
-const optionArgs = (options: Record<string, string | number>): string[] =>
-  Object.entries(options).flatMap(([name, value]) => ['-o', `${name}=${value}`])
-
-/** In ssh's configuration, `%` starts a placeholder and spaces separate files. */
-const configPath = (path: string): string => `"${path.replaceAll('%', '%%')}"`

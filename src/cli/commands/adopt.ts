@@ -1,4 +1,7 @@
 import { InvalidArgumentError } from 'commander'
+import { HoldfastError } from '../../base/errors.ts'
+import { quote } from '../../base/exec/ssh-command.ts'
+import { WrongUserError } from '../../base/exec/ssh-errors.ts'
 import type { Adopted } from '../../operations/hosts/adopt.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
@@ -20,7 +23,7 @@ by address, or through HOST. Nothing on them is changed. A cluster that Holdfast
 be adopted from any workstation, even while its API is down.
 
 Examples:
-  holdfast host adopt root@10.0.0.1 --cluster shop
+  holdfast host adopt ubuntu@10.0.0.1 --cluster shop
   holdfast host adopt admin@10.0.0.1 --cluster shop --identity ~/.ssh/shop --jump gate.example.com
   holdfast host adopt master-1 --cluster shop --host worker-1=203.0.113.7`
 
@@ -30,7 +33,7 @@ export function registerAdopt(parent: CliCommand, cli: Cli): void {
     .alias('connect')
     .withOutput()
     .withHostKeys()
-    .option('--user <user>', 'SSH user; non-root users need passwordless sudo')
+    .option('--user <user>', 'SSH user; non-root users need sudo')
     .option('--port <port>', 'SSH port', wholeNumber)
     .option('--identity <file>', 'SSH private key')
     .option('--jump <host>', 'jump host: [user@]host[:port]')
@@ -52,12 +55,34 @@ export function registerAdopt(parent: CliCommand, cli: Cli): void {
           ssh,
           addresses: options.host ?? {},
           renewsCertificates: options.renewCertificates ?? false,
+        }).catch((error: unknown) => {
+          if (!(error instanceof WrongUserError)) throw error
+          const words = argumentsFor(`${error.user}@${address}`, options)
+          throw new HoldfastError('host-login-failed', error.message, {
+            remedy: `Run \`holdfast ${cli.command} ${words}\`.`,
+          })
         }),
       )
       const unchanged = options.renewCertificates ? '' : ' Nothing on its hosts was changed.'
       const convert = cli.command.replace('adopt', 'convert')
       printResult(cli, options, adoptedData(adopted), adoptedText(adopted, unchanged, convert))
     })
+}
+
+/** The same command for another login. */
+function argumentsFor(login: string, options: AdoptFlags): string {
+  const { name: cluster, state, port, identity, jump, host = {} } = options
+  return [
+    login,
+    ...Object.entries({ cluster, state, port, identity, jump }).flatMap(([flag, value]) =>
+      value ? [`--${flag}`, `${value}`] : [],
+    ),
+    ...Object.entries(host).flatMap((pair) => ['--host', pair.join('=')]),
+    ...(options.acceptNewHostKeys ? ['--accept-new-host-keys'] : []),
+    ...(options.renewCertificates ? ['--renew-certificates'] : []),
+  ]
+    .map((word) => (/^[\w@:=./-]+$/.test(word) ? word : quote(word)))
+    .join(' ')
 }
 
 function addressOfNode(text: string, others: Record<string, string> = {}): Record<string, string> {

@@ -44,7 +44,7 @@ const fields = {
         role: z.enum(['master', 'node', 'spare']).meta({
           description: 'A spare replaces a failed master. Change roles with `holdfast host convert`.',
         }),
-        user: text('The SSH user. Users other than root need passwordless sudo.').optional(),
+        user: text('The SSH user. Users other than root need sudo.').optional(),
         port: count('The SSH port.', { minimum: 1, maximum: 65535 }).optional(),
         identityFile: text('The SSH private key file.').optional(),
         jump: text('A jump host: [user@]host[:port].').optional(),

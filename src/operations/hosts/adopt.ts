@@ -11,7 +11,12 @@ import {
   declarationOf,
   withManualChanges,
 } from '../../control-plane/kubeadm/observe/adoption.ts'
-import { findLogins, type KnownLogins, soughtNode } from '../../control-plane/kubeadm/observe/find-logins.ts'
+import {
+  findLogins,
+  type KnownLogins,
+  ownLogin,
+  soughtNode,
+} from '../../control-plane/kubeadm/observe/find-logins.ts'
 import { localSpec } from '../../control-plane/kubeadm/revisions/cache.ts'
 import { readCopy } from '../../control-plane/kubeadm/revisions/copies.ts'
 import { describeChange, specChanges } from '../../control-plane/kubeadm/revisions/fields.ts'
@@ -67,7 +72,8 @@ export async function adoptCluster(operation: Operation, options: AdoptOptions):
   const { store } = operation
   await checkWritable(store)
   if (options.cluster !== undefined) await refuseOtherCluster(operation, options.cluster)
-  const entry: HostSpec = { name: address, address, role: 'master', ...ssh }
+  const login = await ownLogin({ address, ...ssh }, given, operation)
+  const entry: HostSpec = { name: login.address, ...login, role: 'master' }
   const copy = await readCopy(connectTo(entry, operation))
   const recorded = copy.identity.length > 0 ? (copy.revision ?? copy.settings) : undefined
   const facts = await readEntry(operation, entry, options, recorded !== undefined)
@@ -75,7 +81,7 @@ export async function adoptCluster(operation: Operation, options: AdoptOptions):
   await refuseOtherCluster(operation, cluster)
   const former =
     (await tryReadDeclared(store, cluster).catch(() => undefined))?.declaration.cluster.spec.hosts ?? []
-  const known = { entry: { address, ...ssh }, entryNode: facts.nodeName ?? facts.hostname, given, former }
+  const known = { entry: login, entryNode: facts.nodeName ?? facts.hostname, given, former }
   const connecting = { ...operation, silent: unreachableHostCache() }
   const adoption = { operation: connecting, cluster, known }
   const stored = recorded && (await findSpec(connecting, cluster, known, copy, recorded))

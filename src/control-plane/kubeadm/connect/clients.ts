@@ -123,10 +123,15 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
       if (errors.length === 1 && errors[0] instanceof HoldfastError && errors[0].code.startsWith('host-'))
         throw errors[0]
       const reasons = masters.map(({ name }, at) => `${name}: ${messageOf(errors[at])}`)
+      const remedies = new Set(
+        errors.flatMap(
+          (one) => (one instanceof HoldfastError && one.code.startsWith('host-') && one.remedy) || [],
+        ),
+      )
       throw new HoldfastError('no-master', `No master of ${cluster} is responding:\n${reasons.join('\n')}`, {
-        remedy: reasons.some((reason) => /expired/.test(reason))
+        remedy: reasons.some((reason) => /(?<!password has )expired/.test(reason))
           ? `Run \`holdfast certs renew ${cluster}\`.`
-          : 'Start the hosts, or check that you can `ssh` to them.',
+          : [...remedies].join(' ') || 'Start the hosts, or check that you can `ssh` to them.',
       })
     }
   }

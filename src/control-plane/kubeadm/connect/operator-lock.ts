@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { hostname, userInfo } from 'node:os'
 import { createInterface } from 'node:readline'
-import { HoldfastError, succeeds } from '../../../base/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { timestamp, within } from '../../../base/time-limit.ts'
 import { majority } from '../../../core/quorum/majority.ts'
@@ -138,8 +138,12 @@ function lockOn(master: SshHost, holder: string): HostLock {
     if (await session?.ask('.')) return { state: 'held' }
     await session?.close()
     session = undefined
-    if (!(await succeeds(master.run(['true']))) || isReleased) return { state: 'unreachable' }
-    session = openSession(master.command(['sh', '-c', script, 'sh', holder]))
+    const argv = await master
+      .run(['true'])
+      .then(() => master.command(['sh', '-c', script, 'sh', holder]))
+      .catch(() => undefined)
+    if (!argv || isReleased) return { state: 'unreachable' }
+    session = openSession(argv)
     const [, answer, by = ''] = (await session.ask('')) ?? []
     if (!answer) await session.close()
     if (answer !== 'held') return { state: answer ? 'busy' : 'unreachable', by }

@@ -77,7 +77,7 @@ async function listenOn(
   host: SshHost,
   addresses: readonly string[],
 ): Promise<{ stop(): Promise<unknown>; listens: boolean }> {
-  const [program, ...args] = host.command(['sh', '-c', listenScript, 'sh', ...addresses])
+  const [program, ...args] = await host.command(['sh', '-c', listenScript, 'sh', ...addresses])
   const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'ignore'], timeout: 150_000 })
   const ended = once(child, 'close').catch(() => {})
   let stdout = ''

@@ -1,0 +1,56 @@
+import { randomUUID } from 'node:crypto'
+import { appendFile, readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { runProcess } from './run.ts'
+import { clientArgs, knownHostsIn, optionArgs, type SshTarget } from './ssh-client.ts'
+
+const timeoutMs = 20_000
+
+/** What `ssh` would use for a target, after reading the user's configuration. Connects to nothing. */
+export async function sshConfig({ address, port }: SshTarget): Promise<(name: string) => string[]> {
+  const args = ['-G', ...(port ? ['-p', `${port}`] : []), '--', address]
+  const lines = (await runProcess('ssh', args, { timeoutMs })).stdout.split('\n')
+  return (name) => lines.flatMap((line) => (line.startsWith(`${name} `) ? [line.slice(name.length + 1)] : []))
+}
+
+/** The names under which `ssh` looks for a target's key, the most specific one first. */
+async function keyNames(target: SshTarget): Promise<string[]> {
+  const config = await sshConfig(target)
+  const [[alias], [host = target.address], [port = '22']] = [
+    config('hostkeyalias'),
+    config('hostname'),
+    config('port'),
+  ]
+  return alias ? [alias] : port === '22' ? [host] : [`[${host}]:${port}`, host]
+}
+
+/**
+ * Trusts a host's key at `target` if the user already trusts that same key under one of the host's other names.
+ * `ssh` itself verifies it, so hashed names, patterns and revocations apply.
+ * @returns whether it added the key to Holdfast's own known_hosts
+ */
+export async function trustAs(target: SshTarget, names: readonly string[], folder: string): Promise<boolean> {
+  const aliases = await Promise.all(names.map((address) => keyNames({ ...target, address })))
+  for (const alias of new Set(aliases.flat())) {
+    // In a file, because the host and its jump host also write to stderr.
+    const log = join(folder, `${randomUUID()}.log`)
+    const own = optionArgs({
+      HostKeyAlias: alias,
+      ControlPath: 'none',
+      UpdateHostKeys: 'no',
+      LogLevel: 'DEBUG1',
+    })
+    const args = ['-T', '-E', log, ...own, ...clientArgs(target, { folder }), '--', target.address, 'true']
+    await runProcess('ssh', args, { timeoutMs, ownGroup: true })
+    const logged = await readFile(log, 'utf8').catch(() => '')
+    await rm(log, { force: true })
+    // The host has proved that it holds the key only once the key exchange ends.
+    const [, file, number] = /^debug1: Found key in (.+):(\d+)$[\s\S]*NEWKEYS received/m.exec(logged) ?? []
+    if (!file) continue
+    const line = (await readFile(file, 'utf8')).split('\n')[Number(number) - 1] ?? ''
+    const [[name], [, type, key]] = [await keyNames(target), line.trim().split(/\s+/)]
+    await appendFile(knownHostsIn(folder), `${name} ${type} ${key}\n`, { mode: 0o600 })
+    return true
+  }
+  return false
+}
