@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import { kubernetes } from '../../base/constants.ts'
-import type { Problem } from '../../base/errors.ts'
+import { error, type Problem } from '../../base/errors.ts'
 import { tryRange } from '../../spec/cidr.ts'
 import { minorOf, versionError } from '../../spec/kubernetes-version.ts'
 import { nearest, orList } from '../../spec/nearest.ts'
@@ -72,9 +72,24 @@ export function choiceProblems(field: Field, choices: readonly string[], anyCase
   return [field.problem('error', `invalid value "${text}"`, remedy)]
 }
 
-/** The other tools resolve key paths against the working directory, which may differ for later Holdfast commands. */
-export const keyPathOf = (path: string | undefined): string | undefined =>
-  path && !path.startsWith('~') ? resolve(path) : path
+/** Whether it refers to an environment variable, as `$NAME` or `${NAME}`. */
+export const hasVariable = (value: unknown): boolean => typeof value === 'string' && /\$[{a-z_]/i.test(value)
+
+export const variableError = (path: string): Problem =>
+  error(
+    path,
+    'environment variables are not expanded',
+    'Use a literal value, or pass the file through `envsubst`.',
+  )
+
+/**
+ * The other tools resolve key paths against the working directory, which may differ for later Holdfast commands. A
+ * leading `$HOME` becomes `~`. Other variables are left for the caller to report.
+ */
+export function keyPathOf(written: string | undefined): string | undefined {
+  const path = written?.replace(/^\$(HOME|\{HOME\})\//, '~/')
+  return path && !path.startsWith('~') && !hasVariable(path) ? resolve(path) : path
+}
 
 /** Enough for eight nodes. */
 export const smallestPodPrefix = 21

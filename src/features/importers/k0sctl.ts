@@ -10,10 +10,12 @@ import {
   clusterDocument,
   each,
   entryOf,
+  hasVariable,
   keyPathOf,
   orNothing,
   smallestPodPrefix,
   taintedMasters,
+  variableError,
   versionIn,
   words,
 } from './common.ts'
@@ -122,11 +124,17 @@ export function fromK0sctl(document: YamlDocument, options: TranslateOptions): T
     ...k0sSettings(spec.at(config), hosts, context),
     hosts: hosts.map(hostOf),
   })
-  return {
-    documents: [translated(document, cluster)],
-    problems: [...problems, ...context.problems(), ...unusedProblems([root], rules, options)],
-  }
+  const result = translated(document, cluster)
+  problems.push(...context.problems(), ...variableProblems(result))
+  return { documents: [result], problems: [...problems, ...unusedProblems([root], rules, options, problems)] }
 }
+
+/** k0sctl expands environment variables anywhere in its file. They only matter in values that were translated. */
+const variableProblems = (result: YamlDocument): Problem[] =>
+  readFields(result)
+    .unused()
+    .filter(({ value }) => hasVariable(value))
+    .map(({ name, locate }) => ({ ...variableError(name), ...locate([]) }))
 
 const podNetworks: Record<string, NetworkingKind> = { kuberouter: 'vxlan', calico: 'calico', custom: 'cni' }
 

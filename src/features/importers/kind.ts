@@ -72,6 +72,12 @@ export function fromKind(document: YamlDocument, options: TranslateOptions): Tra
     serviceCidr: cidrIn(networking.at('serviceSubnet'), problems),
   }
   const context = contextOf('local', ranges, options)
+  for (const patch of root.at('containerdConfigPatches').items().filter(setsOnlyRegistryPath))
+    context.warn(
+      patch,
+      "dropped (the registry's config_path)",
+      'Holdfast manages that directory. Set mirrors in `registries`.',
+    )
   const withRole = (role: string): Field[] =>
     nodes.filter((node) => (node.at('role').text() ?? 'control-plane') === role)
   const [masters, workers] = [withRole('control-plane'), withRole('worker')]
@@ -115,9 +121,15 @@ export function fromKind(document: YamlDocument, options: TranslateOptions): Tra
     problems: [
       ...problems,
       ...context.problems(),
-      ...unusedProblems([root, ...shared, ...[...own.values()].flat()], rules, options),
+      ...unusedProblems([root, ...shared, ...[...own.values()].flat()], rules, options, context.problems()),
     ],
   }
+}
+
+/** Such a patch names no mirror and no credential. */
+function setsOnlyRegistryPath({ value }: Field): boolean {
+  const compact = typeof value === 'string' ? value.replaceAll(/#.*|\s/g, '') : ''
+  return /^(version=\d)?\[plugins\.[^\]]+\.registry\]config_path=("[^"]*"|'[^']*')$/.test(compact)
 }
 
 /** All machines get the version of the first image. */

@@ -50,7 +50,6 @@ export const kopsRules: Rules = {
     tenancy: ['default'],
     associatePublicIp: [true],
     'iam.allowContainerRegistry': [true],
-    'etcdClusters.manager.backupRetentionDays': [90],
     'instanceMetadata.httpPutResponseHopLimit': [1],
     'serviceAccountIssuerDiscovery.additionalAudiences': ['sts.amazonaws.com'],
     'mixedInstancesPolicy.onDemandAllocationStrategy': ['prioritized'],

@@ -102,7 +102,11 @@ export function fromKubeadm(documents: readonly YamlDocument[], options: Transla
   ]
   return {
     documents: [cluster, ...groups].map((value) => translated(document, value)),
-    problems: [...problems, ...context.problems(), ...unusedProblems(roots, rules, options)],
+    problems: [
+      ...problems,
+      ...context.problems(),
+      ...unusedProblems(roots, rules, options, context.problems()),
+    ],
   }
 }
 

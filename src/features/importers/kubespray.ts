@@ -11,7 +11,7 @@ import {
   isTemplate,
   shapeProblems,
 } from './ansible-inventory.ts'
-import { clusterDocument, entryOf, keyPathOf, taintedMasters } from './common.ts'
+import { clusterDocument, entryOf, hasVariable, keyPathOf, taintedMasters, variableError } from './common.ts'
 import { type TranslateOptions, translated } from './fields.ts'
 import { kubespraySettings } from './kubespray-settings.ts'
 
@@ -112,6 +112,8 @@ function loginProblems(host: InventoryHost): Found[] {
       if (isTemplate(value))
         return [[error(name, 'templates are not evaluated', 'Use a literal value.'), path]]
       if (typeof value === 'object') return [[error(name, 'must be text', 'Use a single value.'), path]]
+      if (names === login.identityFile && hasVariable(keyPathOf(String(value))))
+        return [[variableError(name), path]]
       // In a vars section, Ansible also treats a trailing comment as part of the value.
       if (/\s[#;]\s/.test(String(value)))
         return [[error(name, 'the value includes a comment', 'Move the comment to its own line.'), path]]

@@ -19,8 +19,16 @@ export interface Rules {
   guarded: Record<string, string>
 }
 
-/** One problem for each kind of field that the translation has not used, however often it occurs. */
-export function unusedProblems(roots: readonly Field[], rules: Rules, options: TranslateOptions): Problem[] {
+/**
+ * One problem for each kind of field that the translation has not used, however often it occurs.
+ * @param reported the translation's own problems, which an advised `--ignore` must not hide
+ */
+export function unusedProblems(
+  roots: readonly Field[],
+  rules: Rules,
+  options: TranslateOptions,
+  reported: readonly Problem[],
+): Problem[] {
   const { defaults, needless, dropped, guarded } = rules
   const unused = roots.flatMap((root) => unusedIn(root, defaults))
   const known = [...needless, ...Object.keys({ ...dropped, ...guarded })].sort((a, b) => b.length - a.length)
@@ -37,9 +45,10 @@ export function unusedProblems(roots: readonly Field[], rules: Rules, options: T
     left.filter((one) => !isNeedless(one)),
     ruleOf,
   )
+  const sections = new Set([...known, ...reported.map(({ path }) => path)].flatMap(sectionsOf))
   return [
     ...unused.flatMap((one) => typeProblem(one) ?? []),
-    ...[...others].flatMap(([rule, fields]) => problemOf(rule, fields, rules) ?? []),
+    ...[...others].flatMap(([rule, fields]) => problemOf(rule, fields, rules, sections) ?? []),
     ...needlessProblems(left.filter(isNeedless)),
   ]
 }
@@ -89,7 +98,22 @@ function needlessProblems(fields: readonly Field[]): Problem[] {
   return problem ? [{ ...problem, path: '' }] : []
 }
 
-function problemOf(rule: string, fields: readonly Field[], { dropped, guarded }: Rules): Problem | undefined {
+/** `a` and `a.b` for `a.b.c`. */
+const sectionsOf = (name: string): string[] =>
+  [...name.matchAll(/\./g)].map(({ index }) => name.slice(0, index))
+
+/** @param sections contain other rules or problems. Ignoring one would hide those too, so the advice is narrower. */
+function problemOf(
+  rule: string,
+  fields: readonly Field[],
+  { dropped, guarded }: Rules,
+  sections: ReadonlySet<string>,
+): Problem | undefined {
+  const advised = new Set(
+    fields.map(
+      ({ name }) => sectionsOf(name).find((one) => isWithin(one, rule) && !sections.has(one)) ?? name,
+    ),
+  )
   const inner = fields.map(({ name }) => name.slice(rule.length + 1)).filter((name) => name !== '')
   const detail = inner.length > 0 ? ` (${listed(inner)})` : ''
   const reason = entryOf(guarded, rule)
@@ -101,7 +125,7 @@ function problemOf(rule: string, fields: readonly Field[], { dropped, guarded }:
     : fields[0]?.problem(
         'error',
         `${message}${detail}`,
-        `${reason ?? 'Check its spelling and its value.'} To drop it, add --ignore ${rule}.`,
+        `${reason ?? 'Check its spelling and its value.'} To drop it, add --ignore ${[...advised].slice(0, maxNamed).join()}.`,
       )
   return problem && { ...problem, path: rule }
 }

@@ -122,3 +122,95 @@ test('an empty mapping in place of a list can be ignored', () => {
     expect.objectContaining({ severity: 'error', path: 'apiServer.extraVolumes' }),
   )
 })
+
+const load = (text: string, ignore: string[] = []) =>
+  loadDeclaration([{ text, file: 'x' }], { importer: importer({ ignore }) })
+
+const k0sctl = (ssh: string, config = '') => `apiVersion: k0sctl.k0sproject.io/v1beta1
+kind: Cluster
+spec: {hosts: [{role: single, ssh: {address: a, ${ssh}}}], k0s: {config: {spec: {${config}}}}}`
+
+test.each([
+  ...transcripts(folder).filter(({ expected }) => expected.includes('--ignore')),
+  {
+    name: 'nested k0s settings',
+    input: k0sctl(
+      'colour: red, bastion: {address: b, keyPath: key}',
+      'storage: {type: kine, etcd: {extraArgs: {data-dir: /x}}}, podSecurityPolicy: {defaultPolicy: x}, network: {calico: {wireguard: true}}',
+    ),
+  },
+])('each --ignore advised for $name resolves its own error, and hides no other field', ({ input }) => {
+  const { problems } = load(input)
+
+  for (const { path, remedy } of problems) {
+    const advised = /--ignore (\S+)\.$/.exec(remedy)?.[1].split(',')
+    if (!advised) continue
+    const after = load(input, advised).problems
+    expect(after.map((one) => one.remedy)).not.toContain(remedy)
+    for (const other of problems.filter((one) => one.path !== path))
+      expect(after).toContainEqual({ ...other, remedy: expect.any(String) })
+  }
+})
+
+test.each([
+  ['$HOME/.ssh/lab', '~/.ssh/lab'],
+  [`\${HOME}/.ssh/lab`, '~/.ssh/lab'],
+  ['$HOMEDIR/lab', undefined],
+  ['$HOME/$KEY', undefined],
+  [`/keys/\${KEY:-lab}`, undefined],
+])('the key path %s becomes %s', (path, stored) => {
+  for (const text of [
+    k0sctl(`keyPath: "${path}"`),
+    `[kube_control_plane]\none ansible_private_key_file=${path}`,
+  ]) {
+    const { declaration, problems } = load(text)
+
+    expect(declaration?.cluster.spec.hosts?.[0]?.identityFile).toBe(stored)
+    expect(problems.some(({ message }) => message.includes('variable'))).toBe(!stored)
+  }
+})
+
+test('a variable that k0sctl would expand is refused in settings too', () => {
+  expect(load(k0sctl('', 'api: {extraArgs: {event-ttl: 2h}}')).declaration).toBeDefined()
+  expect(load(k0sctl('', 'api: {extraArgs: {event-ttl: $TTL}}')).declaration).toBeUndefined()
+})
+
+test.each([
+  [[90, 90], 13],
+  [[30, 365], 53],
+])('kops backups that are kept for %j days become %i weekly ones', ([main, events], weekly) => {
+  const text = `apiVersion: kops.k8s.io/v1alpha2
+kind: Cluster
+metadata: {name: shop}
+spec:
+  cloudProvider: aws
+  subnets: [{name: a, zone: eu-west-1a, type: Public}]
+  etcdClusters:
+    - {name: main, manager: {backupRetentionDays: ${main}}}
+    - {name: events, manager: {backupRetentionDays: ${events}}}`
+
+  const { documents } = parseDocuments([{ text, file: 'x' }], { importer: importer() })
+
+  expect(documents[0]?.spec).toMatchObject({ backups: { retention: { weekly } } })
+})
+
+test.each([
+  ['[plugins."io.containerd.grpc.v1.cri".registry]\n  config_path = "/etc/containerd/certs.d"\n', 'warning'],
+  [
+    "# Local\nversion = 3\n[plugins.'io.containerd.cri.v1.images'.registry]\nconfig_path='/certs' # here",
+    'warning',
+  ],
+  [
+    '[plugins.cri.registry]\nconfig_path = "/certs"\n[plugins.cri.registry.mirrors.a]\nendpoint = ["b"]',
+    'error',
+  ],
+  ['[plugins.cri.containerd.runtimes.kata.options]\nconfig_path = "/kata.toml"', 'error'],
+])("kind's containerd patch %j is reported as %s", (patch, severity) => {
+  const text = stringify({
+    apiVersion: 'kind.x-k8s.io/v1alpha4',
+    kind: 'Cluster',
+    containerdConfigPatches: [patch],
+  })
+
+  expect(load(text).problems).toMatchObject([{ severity }])
+})
