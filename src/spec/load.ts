@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Problem } from '../base/errors.ts'
-import { error } from '../base/errors.ts'
+import { error, warning } from '../base/errors.ts'
 import { assignSeats } from './defaults.ts'
 import { inputLimits, type Source } from './input.ts'
 import { hostGroups } from './master-groups.ts'
@@ -61,7 +61,9 @@ export function loadDeclaration(
     return { problems: [...parsed.problems, ...unjoined.map((problem) => ({ ...problem, ...position }))] }
   }
   const unfit = unfitDocuments(declaration.cluster, parsed.documents)
-  const found = unfit.length > 0 ? unfit : validateDeclaration(declaration, { hostRoutes })
+  const found = unfit.some(({ severity }) => severity === 'error')
+    ? unfit
+    : [...unfit, ...validateDeclaration(declaration, { hostRoutes })]
   const problems = inOrder([...parsed.problems, ...located(parsed, found)])
   const broken = problems.some((problem) => problem.severity === 'error' && problem.blocks !== 'update')
   return { ...(broken ? {} : { declaration }), problems }
@@ -101,10 +103,12 @@ export function unfitDocuments({ spec }: ClusterSpec, documents: readonly SpecDo
         'Set `cloud: hosts`, or remove the list.',
       ),
     ]
+  // Without a Cluster, the whole input would have no effect.
+  const problem = documents.some(isCluster) ? warning : error
   return groups.flatMap((group, index) =>
     followsFromHosts(group)
       ? []
-      : error(
+      : problem(
           `groups[${index}]`,
           `existing hosts have no instance groups, so ${group.metadata.name} would have no effect`,
           'Remove this document. Set labels and taints with kubectl.',

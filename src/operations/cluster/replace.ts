@@ -63,7 +63,8 @@ export async function replaceDeclared(
     const present = declared.declaration.cluster.spec
     const { documents } = parseDocuments(sources, { ...options, present })
     const wanted = merge(declared.declaration, documents)
-    throwOnErrors(located(parsed, unfitDocuments(wanted.cluster, documents)), file)
+    const unfit = located(parsed, unfitDocuments(wanted.cluster, documents))
+    throwOnErrors(unfit, file)
     throwOnErrors(validateDeclaration(wanted), file)
     const { cloud: kind } = declared.declaration.cluster.spec
     const inventory = await (await operation.cloud(kind)).observe(cluster)
@@ -92,7 +93,7 @@ export async function replaceDeclared(
       throw changedMeanwhile(cluster, ` Your version is in ${file}.`)
     if (!input.edited) await revisions?.acceptFile(stored, wanted.cluster, input.force ?? false)
     await writeDeclared(operation, declared, wanted)
-    return { cluster, problems: parsed.problems }
+    return { cluster, problems: [...parsed.problems, ...unfit] }
   }
   // The input may predate another operator's change. Fetching that change first would hide the conflict.
   return withOperationLock(operation, cluster, replace, { spec: 'ignore' })
