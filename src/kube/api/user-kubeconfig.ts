@@ -1,5 +1,7 @@
+import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
+import { buffer } from 'node:stream/consumers'
 import { YAMLParseError } from 'yaml'
 import { z } from 'zod'
 import { exitCodes } from '../../base/error-codes.ts'
@@ -7,12 +9,15 @@ import { HoldfastError, ignoreErrno, lastLine, messageOf } from '../../base/erro
 import { failedToStart, runProcess } from '../../base/exec/run.ts'
 import { parseJson } from '../../base/format.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
+import { decodeInput } from '../../spec/input.ts'
 import { type KubeconfigContext, parseKubeconfig, pemsOf } from '../../state/pki/kubeconfig.ts'
 import type { KubeConnection } from './api-transport.ts'
 
 /** Connects with a user's kubeconfig as kubectl would, including credential plugins. */
 
 const pluginTimeoutMs = 25_000
+/** Enough for about 700 clusters with embedded client certificates. */
+const maxFileBytes = 4 * 2 ** 20
 const text = z.string().nullish()
 
 const pluginSchema = z.object({
@@ -94,8 +99,15 @@ export async function readUserContext(
 }
 
 async function readConfig(file: string, isOneOfSeveral: boolean) {
-  const content = await readFile(file, 'utf8').catch(ignoreErrno('ENOENT'))
-  if (content === undefined) return []
+  // `end` is inclusive, so this reads one byte more than the limit.
+  const bytes = await buffer(createReadStream(file, { end: maxFileBytes })).catch(ignoreErrno('ENOENT'))
+  if (bytes === undefined) return []
+  const name = isOneOfSeveral ? file : 'it'
+  if (bytes.length > maxFileBytes)
+    throw new Error(
+      `${name} exceeds ${maxFileBytes / 2 ** 20} MiB; extract one context with \`kubectl config view --minify --flatten\``,
+    )
+  const content = decodeInput(bytes, name).text
   const where = isOneOfSeveral ? ` of ${file}` : ''
   try {
     return [{ file, ...fileSchema.parse(parseKubernetesYaml(content) ?? {}) }]
