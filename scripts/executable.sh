@@ -30,12 +30,25 @@ END
   fail "Other users can change $1, and could replace Holdfast's programs. $remedy"
 }
 
-# A power cut can leave files empty, and a shell would run an empty file without an error.
-is_unpacked() { [ -s "$parent/$release/holdfast" ] && [ -s "$parent/$release"/node_modules/node-*/bin/node ]; }
+# A cleaner of caches can remove any file, and a power cut can leave it empty. Without `find`, the count is always 0.
+count_files() { find "$1"/* -type f -size +0 2>/dev/null | wc -l; }
+is_unpacked() {
+  [ -s "$parent/$release/holdfast" ] && [ -s "$parent/$release/.files" ] && read -r files <"$parent/$release/.files" &&
+    [ "$(($(count_files "$parent/$release")))" -ge "$files" ]
+}
+
+# A start that was killed leaves its draft behind. Computers may share the folder, so their drafts are judged by age.
+remove_drafts() {
+  for old in "$parent"/.unpacking.*; do
+    [ -O "$old" ] || continue
+    pid=${old#"$parent/.unpacking.$(uname -n)."}
+    if { [ "$pid" != "$old" ] && ! kill -0 "${pid%.*}"; } || [ -n "$(find "$old" -prune -mmin +60)" ]; then rm -rf "$old"; fi
+  done
+}
 
 unpack() (
   umask 022
-  draft=$(mktemp -d "$parent/.unpacking.XXXXXX") || fail "$parent cannot be written. $remedy"
+  draft=$(mktemp -d "$parent/.unpacking.$(uname -n).$$.XXXXXX") || fail "$parent cannot be written. $remedy"
   trap 'rm -rf "$draft"' EXIT
   trap 'exit 130' HUP INT TERM
   # In this order, because another start's folder appears whole.
@@ -46,6 +59,7 @@ unpack() (
   "$draft/$release"/node_modules/node-*/bin/node --version >/dev/null ||
     fail "$release does not run on this computer ($(uname -sm)). Download the file for your system; Linux needs glibc 2.28.
   If $parent allows no programs: $remedy"
+  count_files "$draft/$release" >"$draft/$release/.files"
   sync -f "$draft" 2>/dev/null || sync
   # Another start may have been quicker.
   mv "$draft/$release" "$parent/" 2>/dev/null || is_unpacked || fail "$parent/$release is incomplete. Remove it."
@@ -60,7 +74,11 @@ while [ -n "$folder" ]; do
   folder=${folder%/*}
 done
 if [ -e "$parent/$release" ]; then refuse_shared "$parent/$release"; fi
+remove_drafts 2>/dev/null || :
 is_unpacked || unpack
 # Another user may have created it meanwhile.
 refuse_shared "$parent/$release"
+for program in "$parent/$release/holdfast" "$parent/$release"/node_modules/node-*/bin/node; do
+  [ -x "$program" ] || fail "$program cannot be run. Its file system may be mounted noexec. $remedy"
+done
 HOLDFAST_EXECUTABLE=$0 exec "$parent/$release/holdfast" "$@"

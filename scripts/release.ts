@@ -73,7 +73,7 @@ try {
     names.push(name)
   }
   copyFileSync(join(root, 'examples/lima.yaml'), join(out, 'lima.yaml'))
-  const sums = names.map((name) => `${sha256Of(readFileSync(join(out, name)))}  ${name}\n`)
+  const sums = [...names, 'lima.yaml'].map((name) => `${sha256Of(readFileSync(join(out, name)))}  ${name}\n`)
   writeFileSync(join(out, 'SHA256SUMS'), sums.join(''))
 } finally {
   rmSync(scratch, { recursive: true })

@@ -2,11 +2,15 @@ import {
   chmodSync,
   chownSync,
   mkdirSync,
+  readdirSync,
   readFileSync,
   realpathSync,
+  rmSync,
   symlinkSync,
+  utimesSync,
   writeFileSync,
 } from 'node:fs'
+import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { execa } from 'execa'
 import { beforeEach, expect, test } from 'vitest'
@@ -19,7 +23,7 @@ let dir: string
 
 function writeRelease(folder: string, says: string): void {
   mkdirSync(join(folder, 'node_modules/node-any/bin'), { recursive: true, mode: 0o755 })
-  for (const program of ['holdfast', 'node_modules/node-any/bin/node'])
+  for (const program of ['holdfast', 'node_modules/node-any/bin/node', 'node_modules/any.js'])
     writeFileSync(join(folder, program), `#!/bin/sh\necho ${says}\n`, { mode: 0o755 })
 }
 
@@ -75,6 +79,40 @@ test('it follows no link in place of the release', async () => {
   symlinkSync('../release', join(dir, 'releases/release'))
 
   expect(await startWith('releases')).toMatchObject({ exitCode: 1, stdout: '' })
+})
+
+test.each([
+  ['removed', (file: string) => rmSync(file)],
+  ['emptied', (file: string) => writeFileSync(file, '')],
+])('it unpacks again after any file was %s', async (_, damage) => {
+  const file = join(dir, 'releases/release/node_modules/any.js')
+  await startWith('releases')
+  damage(file)
+
+  expect(await startWith('releases')).toMatchObject({ stdout: 'packed', stderr: '' })
+  expect(readFileSync(file, 'utf8')).toContain('packed')
+})
+
+test('it removes what killed starts left, but not the drafts of running ones', async () => {
+  await startWith('releases')
+  const running = [`.unpacking.${hostname()}.${process.pid}.a`, '.unpacking.elsewhere.99999999.a']
+  for (const name of [...running, `.unpacking.${hostname()}.99999999.a`, '.unpacking.old'])
+    mkdirSync(join(dir, 'releases', name))
+  utimesSync(join(dir, 'releases/.unpacking.old'), 0, 0)
+
+  await startWith('releases')
+
+  expect(readdirSync(join(dir, 'releases')).sort()).toEqual([...running, 'release'].sort())
+})
+
+test('it names the remedy if its programs may no longer run', async () => {
+  await startWith('releases')
+  chmodSync(join(dir, 'releases/release/holdfast'), 0o644)
+
+  expect(await startWith('releases')).toMatchObject({
+    exitCode: 1,
+    stderr: expect.stringContaining('HOLDFAST_RELEASES'),
+  })
 })
 
 const asRoot = test.runIf(process.getuid() === 0)
