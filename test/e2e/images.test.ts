@@ -4,6 +4,10 @@ import { once } from 'node:events'
 import { mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
+import type { Allowance } from '../../src/kube/network/policies/isolation.ts'
+import { renderSources } from '../../src/kube/network/policies/sources.ts'
+import { renderPolicies } from '../../src/kube/network/policies/table.ts'
+import { renderReservedPorts } from '../../src/kube/network/reserved-ports.ts'
 import { scratch } from '../assets/scratch.ts'
 import { assets } from './support/kubectl.ts'
 
@@ -78,3 +82,26 @@ test.each([
     for (const part of ['set ports', ...elements]) expect(listed).toContain(part)
   },
 )
+
+test('the old nft of official kube-proxy images survives the tables that an agent writes with a new nft', async () => {
+  const ranges = [1, 9].map((first) => [first, first + 2] as const)
+  const allowed: Allowance[] = [{ addresses: ranges, protocol: 'TCP', ports: [...ranges] }]
+  const ports = [1, 2].map((n) => ({
+    device: `veth${n}`,
+    mac: `02:00:00:00:00:0${n}`,
+    address: `10.0.0.${n}`,
+  }))
+  const pods = ports.map(({ address }) => ({ address, ingress: allowed, egress: allowed }))
+  const reserved = renderReservedPorts([{ addresses: ['127.0.0.1'], ports: [1, 2] }])
+  const script = `
+    cat >"$0/rules"
+    chroot "$0" /opt/nft/ld.so --library-path /opt/nft /opt/nft/nft -f /rules
+    chroot "$0" /usr/sbin/nft.old list ruleset`
+
+  const listed = execFileSync('unshare', ['--net', 'sh', '-ec', script, await rootOf('kube-proxy')], {
+    input: renderSources(ports) + renderPolicies(pods, true) + reserved,
+    encoding: 'utf8',
+  })
+
+  for (const part of ['set owners', 'set set-2', 'jump allowed-2']) expect(listed).toContain(part)
+})

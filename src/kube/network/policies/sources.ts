@@ -17,14 +17,15 @@ export const sourceTable = 'bridge holdfast-sources'
  */
 export function renderSources(ports: readonly BridgePort[]): string {
   if (ports.length === 0) return replacing(sourceTable)
-  const set = (name: string, type: string, element: (port: BridgePort) => string): string =>
-    `set ${name} { type ${type}; elements = { ${ports.map(element).sort().join(', ')} }; }`
+  // See `policyTable` for why sets use `typeof`.
+  const set = (name: string, key: string, element: (port: BridgePort) => string): string =>
+    `set ${name} { typeof ${key}; elements = { ${ports.map(element).sort().join(', ')} }; }`
   const body = [
-    set('ports', 'ifname', ({ device }) => `"${device}"`),
-    set('addresses', 'ipv4_addr', ({ address }) => address),
+    set('ports', 'iifname', ({ device }) => `"${device}"`),
+    set('addresses', 'ip saddr', ({ address }) => address),
     set(
       'owners',
-      'ifname . ether_addr . ipv4_addr',
+      'iifname . ether saddr . ip saddr',
       ({ device, mac, address }) => `"${device}" . ${mac} . ${address}`,
     ),
     ...block('chain prerouting', [

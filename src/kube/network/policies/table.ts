@@ -7,6 +7,10 @@ import { allAddresses, allPorts, type Ranges, union } from './ranges.ts'
 /**
  * The nftables table that enforces policies. Its chains run after kube-proxy's DNAT and before its SNAT. A node can
  * always reach its own pods, because its packets traverse neither chain.
+ *
+ * kube-proxy's nft reads the sets of all tables. In many official images, it crashes on a set that nft 1.1.2 or later
+ * declared with `type` (kubernetes/kubernetes#136786), and on an anonymous verdict map. So Holdfast's tables declare
+ * sets with `typeof`, and have no maps.
  */
 export const policyTable = 'inet holdfast-policies'
 
@@ -63,9 +67,11 @@ export function renderPolicies(pods: readonly LocalPod[], limitsEgress: boolean)
       // Most pods share their rules with others.
       const name = chains.get(body) ?? `allowed-${chains.size + 1}`
       chains.set(body, name)
-      return [`${address} : jump ${name}`]
+      return [{ address, name }]
     })
-    return targets.length > 0 ? [`ip ${field} vmap { ${targets.join(', ')} }`] : []
+    return [...Map.groupBy(targets, ({ name }) => name)].map(
+      ([name, some]) => `ip ${field} { ${some.map(({ address }) => address).join(', ')} } jump ${name}`,
+    )
   }
   const known = pods.map(({ address }) => address).join(', ')
   const unlessKnown = (field: string) => (known ? `ip ${field} != { ${known} } drop` : 'drop')
@@ -96,14 +102,12 @@ export function renderPolicies(pods: readonly LocalPod[], limitsEgress: boolean)
 function rulesFor(allowances: readonly Allowance[], field: string, sets: NamedSets): string[] {
   const possible = allowances.filter(({ addresses, ports }) => addresses.length > 0 && ports.length > 0)
   const groups = Map.groupBy(possible, ({ addresses, protocol }) => {
-    const peers = addresses === allAddresses ? [] : [`ip ${field} ${sets.of(addresses, 'ipv4_addr')}`]
+    const peers = addresses === allAddresses ? [] : [`ip ${field} ${sets.of(addresses, 'ip saddr')}`]
     return [...peers, ...(protocol ? [`meta l4proto ${protocol.toLowerCase()}`] : [])].join(' ')
   })
   const rules = [...groups].map(([match, group]) => {
     const isAnyPort = group.some(({ ports }) => ports === allPorts)
-    const ports = isAnyPort
-      ? ''
-      : `th dport ${sets.of(union(group.flatMap((one) => one.ports)), 'inet_service')}`
+    const ports = isAnyPort ? '' : `th dport ${sets.of(union(group.flatMap((one) => one.ports)), 'th dport')}`
     return [match, ports, 'return'].filter(Boolean).join(' ')
   })
   return [...rules, 'drop']
@@ -111,7 +115,7 @@ function rulesFor(allowances: readonly Allowance[], field: string, sets: NamedSe
 
 interface NamedSets {
   /** The expression for these ranges in a rule. */
-  of(ranges: Ranges, type: 'ipv4_addr' | 'inet_service'): string
+  of(ranges: Ranges, key: 'ip saddr' | 'th dport'): string
   declarations(): string[]
 }
 
@@ -120,15 +124,15 @@ function namedSets(): NamedSets {
   const byIdentity = new Map<Ranges, string>()
   const byContent = new Map<string, string>()
   return {
-    of(ranges, type) {
+    of(ranges, key) {
       const known = byIdentity.get(ranges)
       if (known) return known
-      const format = type === 'ipv4_addr' ? formatIpv4 : String
+      const format = key === 'ip saddr' ? formatIpv4 : String
       const elements = ranges
         .map(([first, last]) => (first === last ? format(first) : `${format(first)}-${format(last)}`))
         .join(', ')
       if (ranges.length === 1) return elements
-      const content = `type ${type}; flags interval; elements = { ${elements} };`
+      const content = `typeof ${key}; flags interval; elements = { ${elements} };`
       const name = byContent.get(content) ?? `@set-${byContent.size + 1}`
       byContent.set(content, name)
       byIdentity.set(ranges, name)
