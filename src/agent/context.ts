@@ -9,6 +9,16 @@ import type { Workloads } from './workloads/supervise.ts'
 export interface Extras extends WorkloadsExtras {
   /** Handles kubelet's credential request for the cloud's image registry. */
   registryCredentials?(request: string): Promise<string>
+  /** Only where Holdfast configures the machine's own interface, instead of DHCP. */
+  bootNetwork?(): Promise<BootNetworkSetup>
+}
+
+/** What a machine's boot script set up. Commands are lines for `ip -batch`. */
+export interface BootNetworkSetup {
+  sysctls: (readonly [path: string, value: string])[]
+  /** The commands that bring the interfaces up with their addresses. */
+  links: string[]
+  routes: (readonly [cidr: string, command: string])[]
 }
 
 /** State shared by all parts of the agent. */

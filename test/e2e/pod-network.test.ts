@@ -1,7 +1,10 @@
 import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, test } from 'vitest'
+import { bridgeFilter } from '../../src/kube/network/cni.ts'
+import { assets } from './support/kubectl.ts'
 
 interface Look {
   index?: number
@@ -9,7 +12,6 @@ interface Look {
   neighbours: string[]
   forwarding: string[]
   address: boolean
-  masquerade: boolean
   cni: boolean
 }
 
@@ -47,7 +49,6 @@ describe.runIf(process.getuid?.() === 0)('the pod network of a machine', () => {
       ],
       forwarding: numbers.map((n) => `02:00:00:00:0${n}:00 dev hf-vxlan dst 10.9.0.${n} self permanent`),
       address: true,
-      masquerade: true,
       cni: true,
     })
     const { first } = seen
@@ -71,7 +72,6 @@ describe.runIf(process.getuid?.() === 0)('the pod network of a machine', () => {
       neighbours: [stranger],
       forwarding: [],
       address: false,
-      masquerade: true,
       cni: true,
     })
     expect(seen['first']).toEqual(peers(2, 3))
@@ -82,3 +82,37 @@ describe.runIf(process.getuid?.() === 0)('the pod network of a machine', () => {
     expect(seen['node gone']).toEqual(peers(4))
   })
 })
+
+// Policies need br_netfilter.
+test.runIf(process.getuid?.() === 0 && existsSync(bridgeFilter))(
+  'all of a node’s network is restored while the API is down, and nothing is written without drift',
+  async () => {
+    // The checkout and Node may be in /opt or /var/lib, so those stay visible below an overlay.
+    const inside = `mount -t tmpfs tmpfs /run
+      mount -t sysfs sysfs /sys
+      for folder in /etc /opt /var/lib; do
+        mkdir -p /run/upper$folder /run/work$folder
+        mount -t overlay -o lowerdir=$folder,upperdir=/run/upper$folder,workdir=/run/work$folder overlay $folder
+      done
+      mkdir -p /opt/cni/bin && mount --bind "$0" /opt/cni/bin && exec "$@"`
+    const words = [
+      (await assets()).cniDir,
+      process.execPath,
+      join(import.meta.dirname, 'support/network-drift.ts'),
+    ]
+
+    const { stdout } = await promisify(execFile)(
+      'unshare',
+      ['--net', '--mount', 'sh', '-ec', inside, ...words],
+      {
+        timeout: 180_000,
+        killSignal: 'SIGKILL',
+      },
+    )
+
+    const [, idle, ...faults] = stdout.split(/^# .*\n/m)
+    expect(idle).toBe('')
+    expect(faults.length).toBeGreaterThan(5)
+    for (const log of faults) expect(log).toContain('network: restored')
+  },
+)

@@ -51,7 +51,7 @@ export async function closePodNetwork({
 }
 
 /** Sets up the kernel module and sysctls for the built-in pod network. Package-based hosts may lose them on reboot. */
-export async function prepareKernelForPods(): Promise<void> {
+async function prepareKernelForPods(): Promise<void> {
   if (!existsSync(bridgeFilter)) await command('modprobe', [bridgeFilterModule])
   for (const path of podNetworkSettings)
     if ((await readFile(path, 'utf8')) !== '1\n') await writeFile(path, '1\n')

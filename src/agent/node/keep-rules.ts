@@ -1,4 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
+import { HostCommandError } from '../../base/exec/host.ts'
 import {
   type Reservation,
   renderReservedPorts,
@@ -6,37 +7,36 @@ import {
 } from '../../kube/network/reserved-ports.ts'
 import { command, ctr } from '../command.ts'
 import { print } from '../program.ts'
+import { keptTable } from './drift.ts'
 
 const everyMs = 15_000
-
-interface RulesDependencies {
-  listTables(): Promise<string>
-  reservations(): Promise<Reservation[]>
-  load(rules: string): Promise<unknown>
-  restartKubeProxy(): Promise<void>
-}
 
 /**
  * Reloading a firewall often flushes all of nftables. kube-proxy only writes what has changed, so it may not notice for
  * an hour (`FullSyncPeriod`). It writes everything when it starts.
- * @returns a check that restores missing rules. If it throws, the next call retries.
+ * @returns a check that restarts kube-proxy when its rules disappear. If it throws, the next call retries.
  */
-export function rulesKeeper({
-  listTables,
-  reservations,
-  load,
-  restartKubeProxy,
-}: RulesDependencies): () => Promise<void> {
-  let hadServices = false
-  let loaded = ''
+export function kubeProxyKeeper(
+  hasRules: () => Promise<boolean>,
+  restart: () => Promise<void>,
+): () => Promise<void> {
+  let had = false
   return async () => {
-    const tables = (await listTables()).split('\n')
-    const rules = renderReservedPorts(await reservations())
-    if (rules !== loaded || !tables.includes(`table ${reservedPortsTable}`)) await load(rules)
-    loaded = rules
-    const hasServices = tables.includes('table ip kube-proxy')
-    if (hadServices && !hasServices) await restartKubeProxy()
-    hadServices = hasServices
+    const has = await hasRules()
+    if (had && !has) await restart()
+    had = has
+  }
+}
+
+/** A flushed table keeps its chains, so this looks for the rule that sends traffic to Services. */
+async function hasKubeProxyRules(): Promise<boolean> {
+  const nft = (line: string) => command('nft', ['--terse', line], { timeoutMs: everyMs })
+  try {
+    return (await nft('list chain ip kube-proxy nat-prerouting')).includes('jump')
+  } catch (error) {
+    if (error instanceof HostCommandError && error.stderr.includes('No such file')) return false
+    // An old nft may crash on kube-proxy's sets, but it can still list tables.
+    return (await nft('list tables')).split('\n').includes('table ip kube-proxy')
   }
 }
 
@@ -54,14 +54,10 @@ async function restartKubeProxy(): Promise<void> {
   }
 }
 
-export function keepRules(reservations: RulesDependencies['reservations']): void {
-  const nft = (args: string[], input = '') => command('nft', args, { input, timeoutMs: everyMs })
-  const keep = rulesKeeper({
-    listTables: () => nft(['list', 'tables']),
-    reservations,
-    load: (rules) => nft(['-f', '-'], rules),
-    restartKubeProxy,
-  })
+export function keepRules(reservations: () => Promise<Reservation[]>, intervalMs = everyMs): void {
+  const keepPorts = keptTable(reservedPortsTable)
+  const keepKubeProxy = kubeProxyKeeper(hasKubeProxyRules, restartKubeProxy)
+  const keep = () => reservations().then(renderReservedPorts).then(keepPorts).finally(keepKubeProxy)
   // A host may not have nft, so log each error once. In iptables mode, kube-proxy detects a flush itself.
   let lastReason = ''
   const check = () =>
@@ -70,5 +66,5 @@ export function keepRules(reservations: RulesDependencies['reservations']): void
       lastReason = messageOf(error)
     })
   void check()
-  setInterval(check, everyMs).unref()
+  setInterval(check, intervalMs).unref()
 }

@@ -4,14 +4,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import type { Node } from '../../kube/api/objects.ts'
-import {
-  addressFolder,
-  cniConfigFile,
-  masqueradeRule,
-  podBridge,
-  renderCniConfig,
-  renderMasquerade,
-} from '../../kube/network/cni.ts'
+import { addressFolder, cniConfigFile, podBridge, renderCniConfig } from '../../kube/network/cni.ts'
 import {
   desiredRoutes,
   type Kernel,
@@ -27,8 +20,9 @@ import { isPlugin } from '../../spec/networking.ts'
 import { command, ctr } from '../command.ts'
 import type { AgentContext } from '../context.ts'
 import { readIfThere, writeIfChanged } from '../files.ts'
-import { attempt } from '../scheduler.ts'
 import { mayConnectPods } from './close-pod-network.ts'
+import { logRestored, runBatch } from './drift.ts'
+import { keepPodBridge } from './local-pods.ts'
 import { networkOf } from './node-watch.ts'
 import { ownNetwork } from './own-network.ts'
 
@@ -50,11 +44,13 @@ export function keepPodNetwork(
   nodes: () => ReadonlyMap<string, Node>,
   pollIntervalMs = 30_000,
 ): { nudge(): void } {
-  const { kind: declared, podCidr } = context.cluster.spec.networking
+  const { kind: declared } = context.cluster.spec.networking
   if (isPlugin(declared)) return { nudge: () => {} }
   const kind = declared === 'routed' ? 'routed' : 'vxlan'
-  /** The state that was last written to the kernel; undefined if the kernel has to be read again. */
+  /** The state that was last written to the kernel. */
   let settled: string | undefined
+  let mustCheck = false
+  let hasFailed = false
   let known: KnownNetwork[] = []
   /** The pod CIDR for which addresses from previous CIDRs have already been removed. */
   let onlyRange: string | undefined
@@ -76,21 +72,26 @@ export function keepPodNetwork(
       known.filter(({ name }) => name !== self.name),
     )
     const text = JSON.stringify(next)
-    if (text === settled) return
+    const isSame = text === settled
+    // The bridge does not depend on the other nodes.
+    const checksBridge = mustCheck || hasFailed
+    if (isSame && !checksBridge) return
+    mustCheck = false
     const { device: name } = ownNetwork(context.identity.address)
     const mtu = Number((await readFile(`/sys/class/net/${name}/mtu`, 'utf8')).trim())
     // Anyone who may create a Node can give it an address that the kernel rejects. That must not keep pods from
     // starting here.
-    const refused = await syncRoutes(next, { name, mtu }).catch((error: unknown) => error)
+    const refused = await syncRoutes(next, { name, mtu }, isSame).catch((error: unknown) => error)
     if (refused && next.device) await command('ip', ['link', 'show', next.device.name])
     if (!mayConnectPods()) throw new Error('cannot block pod traffic until network policies are enforced')
-    await writeIfChanged(cniConfigFile, renderCniConfig(kind, self.podCidr, mtu))
+    const isWritten = await writeIfChanged(cniConfigFile, renderCniConfig(kind, self.podCidr, mtu))
+    if (isWritten && isSame) logRestored([cniConfigFile])
     if (onlyRange !== self.podCidr) await cleanUpOldPodCidr(self.podCidr)
     onlyRange = self.podCidr
-    // This does not depend on the nodes.
-    if (settled === undefined) await masquerade(podCidr)
+    if (checksBridge) await keepPodBridge(self.podCidr)
     if (refused) throw refused
     settled = text
+    hasFailed = false
     pauseMs = retryMs
     context.reportWaiting('pod network', undefined)
   }
@@ -102,7 +103,7 @@ export function keepPodNetwork(
       wanted = false
       await sync().catch((error: unknown) => {
         context.reportWaiting('pod network', messageOf(error))
-        settled = undefined
+        hasFailed = true
         setTimeout(nudge, pauseMs)
         pauseMs = Math.min(2 * pauseMs, pollIntervalMs)
       })
@@ -119,36 +120,19 @@ export function keepPodNetwork(
   }
 
   setInterval(() => {
-    if (settled === undefined) return
-    settled = undefined
+    // A failed pass has scheduled its own retry.
+    if (settled === undefined || hasFailed) return
+    mustCheck = true
     nudge()
   }, pollIntervalMs)
   return { nudge }
 }
 
-/**
- * kube-proxy redirects packets to Service addresses, but without a route none are sent. Machines without egress have
- * no default route, so their apiservers could not reach webhooks or aggregated APIs.
- */
-export async function routeServices({
-  cluster,
-  identity,
-  reportWaiting,
-}: Pick<AgentContext, 'identity' | 'cluster' | 'reportWaiting'>): Promise<void> {
-  await attempt({ reportWaiting }, 'route to services', async () => {
-    const { device } = ownNetwork(identity.address)
-    await command('ip', ['route', 'replace', cluster.spec.networking.serviceCidr, 'dev', device])
-  })
-}
-
-async function syncRoutes(wanted: PodRoutes, uplink: Uplink): Promise<void> {
+async function syncRoutes(wanted: PodRoutes, uplink: Uplink, isDrift: boolean): Promise<void> {
   const { ip, bridge } = podNetworkCommands(await observeKernel(), wanted, uplink)
   // Set each entry even if another one fails, so that a bad node does not affect others.
-  try {
-    if (ip.length > 0) await command('ip', ['-force', '-batch', '-'], { input: lines(ip) })
-  } finally {
-    if (bridge.length > 0) await command('bridge', ['-force', '-batch', '-'], { input: lines(bridge) })
-  }
+  await runBatch('ip', ip).finally(() => runBatch('bridge', bridge))
+  if (isDrift) logRestored([...ip, ...bridge])
 }
 
 async function observeKernel(): Promise<Kernel> {
@@ -161,15 +145,6 @@ async function observeKernel(): Promise<Kernel> {
   ])
   return { devices, routes, neighbours, forwarding }
 }
-
-async function masquerade(podCidr: string): Promise<void> {
-  // This fails if the table does not exist.
-  const there = await command('nft', ['list', 'table', 'ip', 'holdfast']).catch(() => '')
-  if (there.includes(masqueradeRule(podCidr))) return
-  await command('nft', ['-f', '-'], { input: renderMasquerade(podCidr) })
-}
-
-const lines = (entries: readonly string[]): string => `${entries.join('\n')}\n`
 
 /** Returns false for file names that are not addresses, such as the plugin's lock. Pure. */
 export function isOutside(address: string, podCidr: string): boolean {

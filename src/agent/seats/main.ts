@@ -10,8 +10,8 @@ import { type AgentContext, type Extras, folders } from '../context.ts'
 import { asCreated } from '../facts.ts'
 import type { InstanceProvider } from '../instance-provider.ts'
 import { closePodNetwork } from '../node/close-pod-network.ts'
+import { keepNetwork } from '../node/keep-network.ts'
 import { keepRules } from '../node/keep-rules.ts'
-import { routeServices } from '../node/pod-network.ts'
 import {
   collectGarbage,
   feedWatchdog,
@@ -38,7 +38,7 @@ const tooNewPauseMs = 5_000
 
 let seat: string | undefined
 
-async function start(open: () => Promise<InstanceProvider>): Promise<void> {
+async function start(open: () => Promise<InstanceProvider>, extras: Extras): Promise<void> {
   feedWatchdog()
   const cloud = await retryWhileTooNew('user data', open)
   const identity = await retryWhileTooNew('user data', cloud.identify)
@@ -79,7 +79,7 @@ async function start(open: () => Promise<InstanceProvider>): Promise<void> {
   void watchFirstStart({ identity, reportWaiting })
   void loadImages(context)
   void loadMasterImages(context)
-  void routeServices(context)
+  keepNetwork(context, { routesServices: true, boot: await extras.bootNetwork?.() })
   const { role, address } = context.identity
   const reserved = role === 'master' ? portsOfMaster(ports.apiserver, true) : [ports.kubelet]
   keepRules(async () => [{ addresses: [address, '127.0.0.1'], ports: reserved }])
@@ -126,7 +126,7 @@ async function work(
   open: () => Promise<InstanceProvider>,
   extras: Extras,
 ): Promise<unknown> {
-  if (task === undefined) return start(open)
+  if (task === undefined) return start(open, extras)
   if (task === 'workloads') return (await import('../workloads/run.ts')).runWorkloads(open, extras, print)
   if (task === 'certificates') return handleIssueRequest()
   if (task === 'registry' && extras.registryCredentials)

@@ -8,22 +8,24 @@ import { renderSources, sourceTable } from '../../kube/network/policies/sources.
 import { openTable, policyTable, renderPolicies } from '../../kube/network/policies/table.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { policiesPart } from '../../state/store/heartbeats.ts'
-import { command } from '../command.ts'
 import { nudged } from '../controller.ts'
+import { keptTable } from '../node/drift.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
 import type { WorkloadsContext } from './context.ts'
 import { type Sandbox, watchSandboxes } from './sandboxes.ts'
 
-/** Other programs may change the tables. */
-const checkEveryMs = 30_000
 /** Changes come in bursts. The pause grows with the time that computing rules takes, to use at most 1/6 of a core. */
 const settleMs = 10
 const pausePerWork = 5
 
-/** Enforces NetworkPolicies for this node's pods. Pods and namespaces are watched only while there are policies. */
+/**
+ * Enforces NetworkPolicies for this node's pods. Pods and namespaces are watched only while there are policies.
+ * @param checkEveryMs how often the tables are checked for drift
+ */
 export function enforceNetworkPolicies(
   { cluster, identity, reportWaiting }: Pick<WorkloadsContext, 'cluster' | 'identity' | 'reportWaiting'>,
   api: () => Promise<KubeApi>,
+  checkEveryMs = 30_000,
 ): void {
   if (isPlugin(cluster.spec.networking.kind)) return
   const tables = { policies: keptTable(policyTable), sources: keptTable(sourceTable) }
@@ -90,7 +92,7 @@ export function enforceNetworkPolicies(
   async function enforce(): Promise<void> {
     await sleep(Math.max(settleMs, pausePerWork * workedMs))
     const startedMs = performance.now()
-    if (hasChanged) rules = wantedRules()
+    if (hasChanged) rules = wantedRules() ?? rules
     hasChanged = false
     workedMs = performance.now() - startedMs
     const wanted = rules
@@ -99,10 +101,7 @@ export function enforceNetworkPolicies(
     mustCheck = false
     // The tables load independently, so a kernel that cannot filter a bridge's ports still enforces the policies.
     const loads = await Promise.allSettled(
-      (['policies', 'sources'] as const).map(async (name) => {
-        if (checks) await tables[name].check()
-        await tables[name].load(wanted[name])
-      }),
+      (['policies', 'sources'] as const).map((name) => tables[name](wanted[name], checks)),
     )
     for (const load of loads) if (load.status === 'rejected') throw load.reason
     if (wanted.policies !== openTable) await writeFile(bridgeFilter, '1\n')
@@ -123,29 +122,4 @@ function withOwnAddresses(node: string, pods: Objects<Pod>, sandboxes: readonly 
     return pod?.metadata?.uid === uid ? [{ ...pod, status: { ...pod.status, podIP: address } }] : []
   })
   return [...pods.values()].filter(({ spec }) => spec?.nodeName !== node).concat(own)
-}
-
-interface KeptTable {
-  /** Loads these rules with `nft -f`, unless they are already loaded. */
-  load(rules: string): Promise<void>
-  /** Detects whether another program changed the table. The next `load` then rewrites it. */
-  check(): Promise<void>
-}
-
-/** @param table its family and name */
-function keptTable(table: string): KeptTable {
-  let loaded: { rules: string; listed: string } | undefined
-  /** Without the elements of named sets, which can be many. Empty if there is no such table. */
-  const list = (): Promise<string> => command('nft', ['--terse', `list table ${table}`]).catch(() => '')
-  return {
-    async load(rules) {
-      if (rules === loaded?.rules) return
-      loaded = undefined
-      await command('nft', ['-f', '-'], { input: rules })
-      loaded = { rules, listed: await list() }
-    },
-    async check() {
-      if (loaded?.listed && loaded.listed !== (await list())) loaded = undefined
-    },
-  }
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
-import { addressFolder, cniResultFile } from '../../kube/network/cni.ts'
+import { addressFolder, type CniResult, cniResultFile } from '../../kube/network/cni.ts'
 import type { BridgePort } from '../../kube/network/policies/sources.ts'
 import { parseIpv4 } from '../../spec/cidr.ts'
 import { readIfThere } from '../files.ts'
@@ -14,12 +14,6 @@ export interface Sandbox extends BridgePort {
   /** `namespace/name` */
   pod: string
   uid: string
-}
-
-/** The fields of libcni's `cachedInfo` that are used. */
-interface CniResult {
-  cniArgs?: [string, string][]
-  result?: { interfaces?: { name: string; mac?: string; sandbox?: string }[] }
 }
 
 interface WatchOptions {
@@ -84,7 +78,7 @@ export function watchSandboxes({
   return () => (isRead ? [...known.values()] : undefined)
 }
 
-/** undefined while the file is missing or half written. The bridge plugin lists the bridge, then both veth ends. */
+/** undefined while the file is missing or half written. */
 function sandboxOf(address: string, text: string | undefined): Sandbox | undefined {
   const { cniArgs = [], result } = (parseJson(text ?? '') ?? {}) as CniResult
   const { K8S_POD_NAMESPACE: namespace, K8S_POD_NAME: name, K8S_POD_UID: uid } = Object.fromEntries(cniArgs)

@@ -14,15 +14,34 @@ export const cniResultFile = (sandbox: string, device: string): string =>
 export const bridgeFilter = '/proc/sys/net/bridge/bridge-nf-call-iptables'
 /** The kernel module that provides `bridgeFilter`. */
 export const bridgeFilterModule = 'br_netfilter'
+export const ipForward = '/proc/sys/net/ipv4/ip_forward'
 /** Each must be 1. */
-export const podNetworkSettings = ['/proc/sys/net/ipv4/ip_forward', bridgeFilter] as const
+export const podNetworkSettings = [ipForward, bridgeFilter] as const
+
+/** The fields of libcni's `cachedInfo` that are used. The bridge plugin lists the bridge, then both veth ends. */
+export interface CniResult {
+  cniArgs?: [string, string][]
+  capabilityArgs?: { portMappings?: unknown[] | null }
+  result?: { interfaces?: { name: string; mac?: string; sandbox?: string }[] }
+}
+
+const header = { cniVersion: '1.0.0', name: network }
+const portmap = { type: 'portmap', capabilities: { portMappings: true }, backend: 'nftables' }
+
+/** The input that containerd gave the portmap plugin for this sandbox. */
+export const renderPortmapConfig = ({ capabilityArgs, result }: CniResult): string =>
+  JSON.stringify({
+    ...header,
+    ...portmap,
+    runtimeConfig: { portMappings: capabilityArgs?.portMappings },
+    prevResult: result,
+  })
 
 /** The standard plugins: a bridge with addresses from the node's pod CIDR, and host ports. */
 export function renderCniConfig(kind: 'vxlan' | 'routed', podCidr: string, uplinkMtu: number): string {
   const mtu = kind === 'vxlan' ? uplinkMtu - vxlan.overheadBytes : uplinkMtu
   const config = {
-    cniVersion: '1.0.0',
-    name: network,
+    ...header,
     plugins: [
       {
         type: 'bridge',
@@ -32,25 +51,23 @@ export function renderCniConfig(kind: 'vxlan' | 'routed', podCidr: string, uplin
         mtu,
         ipam: { type: 'host-local', ranges: [[{ subnet: podCidr }]], dataDir: ipamFolder },
       },
-      { type: 'portmap', capabilities: { portMappings: true }, backend: 'nftables' },
+      portmap,
     ],
   }
   return `${JSON.stringify(config, null, 2)}\n`
 }
 
-/** Masquerades pod traffic that leaves the pod CIDR. Written exactly as nftables lists it. */
-export const masqueradeRule = (podCidr: string): string =>
-  `ip saddr ${podCidr} ip daddr != ${podCidr} ip daddr != 224.0.0.0/4 masquerade`
+export const masqueradeTable = 'ip holdfast'
 
-/** A separate table with this rule, for `nft -f`. Loading it again replaces it. */
+/** A table for `nft -f` that masquerades pod traffic that leaves the pod CIDR. Loading it again replaces it. */
 export function renderMasquerade(podCidr: string): string {
   return [
-    'table ip holdfast',
-    'delete table ip holdfast',
-    'table ip holdfast {',
+    `table ${masqueradeTable}`,
+    `delete table ${masqueradeTable}`,
+    `table ${masqueradeTable} {`,
     '  chain postrouting {',
     '    type nat hook postrouting priority srcnat;',
-    `    ${masqueradeRule(podCidr)}`,
+    `    ip saddr ${podCidr} ip daddr != ${podCidr} ip daddr != 224.0.0.0/4 masquerade`,
     '  }',
     '}',
     '',

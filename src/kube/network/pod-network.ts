@@ -140,7 +140,9 @@ export function podNetworkCommands(
 ): { ip: string[]; bridge: string[] } {
   const { device } = desired
   const found = device && kernel.devices.find(({ ifname }) => ifname === device.name)
-  const kept = found && linkOf(found) === linkFor(device, uplink) ? found : undefined
+  // The MTU can change in place.
+  const kept =
+    found && linkOf({ ...found, mtu: mtuOver(uplink) }) === linkFor(device, uplink) ? found : undefined
   const actual = retainedEntries(kernel, device?.name, kept)
   const entries = entriesFor(desired, uplink)
   const routes = difference(actual.routes.map(routeLine), entries.routes.map(routeLine))
@@ -193,16 +195,19 @@ function deviceCommands(device: VxlanDevice, uplink: Uplink, kept: KernelDevice 
   const hasAddress = kept?.addr_info.some(({ local, prefixlen }) => local === address && prefixlen === 32)
   return [
     ...(kept ? [] : [`link add ${linkFor(device, uplink)}`]),
+    ...(kept && kept.mtu !== mtuOver(uplink) ? [`link set ${name} mtu ${mtuOver(uplink)}`] : []),
     ...(hasAddress ? [] : [`address replace ${address}/32 dev ${name}`]),
     ...(kept?.flags.includes('UP') ? [] : [`link set ${name} up`]),
   ]
 }
 
+const mtuOver = (uplink: Uplink): number => uplink.mtu - vxlan.overheadBytes
+
 const linkFor = ({ name, mac, local }: VxlanDevice, uplink: Uplink): string =>
   linkOf({
     ifname: name,
     address: mac,
-    mtu: uplink.mtu - vxlan.overheadBytes,
+    mtu: mtuOver(uplink),
     linkinfo: { info_data: { id: vxlan.id, local, link: uplink.name, port: vxlan.port, learning: false } },
   })
 

@@ -60,7 +60,6 @@ const look = () => ({
   neighbours: lines(run('ip neigh show nud permanent')),
   forwarding: lines(run('bridge fdb show')).filter((line) => line.includes('hf-vxlan')),
   address: run('ip -4 -brief address show').includes('10.244.1.0/32'),
-  masquerade: run('nft list ruleset').includes('masquerade'),
   cni: existsSync(cniConfigFile),
 })
 
@@ -105,7 +104,6 @@ async function main(): Promise<void> {
   seen['agent started again'] = look()
 
   run('ip route del 10.244.2.0/24')
-  run('nft flush ruleset')
   if (kind === 'vxlan') {
     run('ip neigh del 10.244.3.0 dev hf-vxlan')
     run('bridge fdb del 02:00:00:00:03:00 dev hf-vxlan dst 10.9.0.3')

@@ -119,6 +119,11 @@ describe('commands for the kernel', () => {
     ['neighbour', { neighbours: [] }, { ip: [setNeighbour], bridge: [] }],
     ['forwarding entry', { forwarding: [] }, { ip: [], bridge: [setForwarding] }],
     ['address', { devices: [ownDevice({ addr_info: [] })] }, { ip: [makeDevice[1]], bridge: [] }],
+    [
+      'device MTU',
+      { devices: [ownDevice({ mtu: 1400 })] },
+      { ip: ['link set hf-vxlan mtu 1450'], bridge: [] },
+    ],
     ['device that is up', { devices: [ownDevice({ flags: [] })] }, { ip: [makeDevice[2]], bridge: [] }],
   ])('a %s that somebody took away comes back, and nothing else is touched', (_, change, commands) => {
     expect(podNetworkCommands({ ...inStep, ...change }, vxlanTo(node(2)), uplink)).toEqual(commands)
@@ -127,7 +132,6 @@ describe('commands for the kernel', () => {
   const data = ownDevice().linkinfo.info_data
   test.each([
     ['MAC address', ownDevice({ address: '02:00:00:00:09:99' })],
-    ['MTU', ownDevice({ mtu: 1400 })],
     ['id', ownDevice({ linkinfo: { info_data: { ...data, id: 4098 } } })],
     ['port', ownDevice({ linkinfo: { info_data: { ...data, port: 8472 } } })],
     ['local address', ownDevice({ linkinfo: { info_data: { ...data, local: '10.0.0.99' } } })],
@@ -228,6 +232,8 @@ describe('commands for the kernel', () => {
       } else if (what === 'link' && verb === 'add') {
         expect(devices).toEqual([])
         devices = [ownDevice()]
+      } else if (what === 'link' && rest.includes('mtu')) {
+        devices = [ownDevice({ mtu: Number(wordAfter('mtu')) })]
       } else if (what === 'route') {
         const gateway = wordAfter('via')
         routes = routes.filter(

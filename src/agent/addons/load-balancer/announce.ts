@@ -2,7 +2,7 @@ import { networkInterfaces } from 'node:os'
 import type { Machine } from '../../../core/inventory.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
 import { isReady, type Node } from '../../../kube/api/objects.ts'
-import { command } from '../../command.ts'
+import { keepSysctl, logRestored, runBatch } from '../../node/drift.ts'
 import { watchNodes } from '../../node/node-watch.ts'
 import { ownNetwork } from '../../node/own-network.ts'
 import { type Objects, watchObjects } from '../../object-watch.ts'
@@ -46,6 +46,7 @@ export async function announceAddresses(
   let machines: Machine[] | undefined
   /** True while this machine announces no Service address. */
   let hasNone = false
+  let announced: string[] = []
 
   async function carry(): Promise<void> {
     const known = services()
@@ -80,7 +81,15 @@ export async function announceAddresses(
       return announcerOf(address, carriers, Date.now(), where) === identity.machineId ? [address] : []
     })
     const lines = addressCommands({ device, label, mac }, present, wanted)
-    if (lines.length > 0) await command('ip', ['-force', '-batch', '-'], { input: `${lines.join('\n')}\n` })
+    try {
+      // Lets the kernel announce an address that has moved here.
+      if (lines.length > 0) keepSysctl(`/proc/sys/net/ipv4/conf/${device}/arp_notify`, '1')
+    } finally {
+      await runBatch('ip', lines)
+    }
+    const lost = wanted.filter((address) => announced.includes(address) && !present.includes(address))
+    logRestored(lost.map((address) => `LoadBalancer address ${address}`))
+    announced = wanted
     hasNone = present.length === 0 && wanted.length === 0
   }
 

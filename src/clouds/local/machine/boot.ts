@@ -1,3 +1,8 @@
+import type { BootNetworkSetup } from '../../../agent/context.ts'
+import { formatIpv4, parseIpv4 } from '../../../spec/cidr.ts'
+
+export const bootScriptFile = '/etc/holdfast/boot.sh'
+
 /** Runs first on a machine, before any of its services. */
 export const bootUnit = `[Unit]
 Description=Prepare this machine: mounts, kernel settings, network
@@ -7,7 +12,7 @@ Before=sysinit.target systemd-sysctl.service systemd-tmpfiles-setup.service syst
 [Service]
 Type=oneshot
 RemainAfterExit=yes
-ExecStart=/bin/sh /etc/holdfast/boot.sh
+ExecStart=/bin/sh ${bootScriptFile}
 
 [Install]
 WantedBy=sysinit.target
@@ -104,6 +109,26 @@ ip link set eth0 up
 ${network.egress === 'nat' ? `ip route replace default via ${network.gateway}` : '# No default route: this machine talks to its own cluster only.'}
 ${(network.peers ?? []).map((peer) => `${peerRoute(peer, network.gateway).join(' ')}\n`).join('')}exit 0
 `
+}
+
+/** Reads the network setup back from `bootScript`, for the agent to reconcile. Pure. */
+export function networkIn(script: string): BootNetworkSetup {
+  const all = (pattern: RegExp): string[][] => [...script.matchAll(pattern)].map((match) => match.slice(1))
+  const cidrOf = (to: string): string => (to === 'default' ? '0.0.0.0/0' : to.includes('/') ? to : `${to}/32`)
+  // The kernel adds this route with the address, but it can be removed separately.
+  const connected = all(/^ip address replace (\S+)\/(\d+)/gm).map(([address = '', prefix]) => {
+    const own = parseIpv4(address) ?? 0
+    const cidr = `${formatIpv4(own - (own % 2 ** (32 - Number(prefix))))}/${prefix}`
+    return [`route replace ${cidr} dev eth0 proto kernel src ${address}`, cidr]
+  })
+  return {
+    sysctls: all(/^set_sysctl (\S+) (\S+)$/gm).map(([name, value = '']) => [`/proc/sys/${name}`, value]),
+    links: all(/^ip ((?:link|address) .+)$/gm).flat(),
+    routes: [...connected, ...all(/^ip (route replace (\S+) .+)$/gm)].map(([line = '', to = '']) => [
+      cidrOf(to),
+      line,
+    ]),
+  }
 }
 
 /**

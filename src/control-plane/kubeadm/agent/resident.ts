@@ -11,11 +11,11 @@ import { recordEvent } from '../../../agent/events/record.ts'
 import { writeIfChanged } from '../../../agent/files.ts'
 import type { Identity } from '../../../agent/instance-provider.ts'
 import { serveMetrics } from '../../../agent/metrics/serve.ts'
-import { closePodNetwork, prepareKernelForPods } from '../../../agent/node/close-pod-network.ts'
+import { closePodNetwork } from '../../../agent/node/close-pod-network.ts'
+import { keepNetwork } from '../../../agent/node/keep-network.ts'
 import { keepRules } from '../../../agent/node/keep-rules.ts'
 import { ownApi } from '../../../agent/node/own-api.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
-import { routeServices } from '../../../agent/node/pod-network.ts'
 import { keepRegistered } from '../../../agent/node/registration.ts'
 import { collectGarbage, feedWatchdog, print, reportWaiting, waiting } from '../../../agent/program.ts'
 import { healingNotes } from '../../../agent/repair/notes.ts'
@@ -80,8 +80,7 @@ export async function runResident(): Promise<void> {
   // Pods that were running before the agent started must not lose their network.
   if (!existsSync(cniConfigFile) || !(await isActive('kubelet'))) await closePodNetwork(context)
 
-  if (hasPodNetwork) loop('settings of the kernel', 5_000, prepareKernelForPods)
-  if (hasPodNetwork) void routeServices(context)
+  keepNetwork(context, { routesServices: hasPodNetwork })
   keepRules(() => ownReservations(settings.address, cluster))
   if (hasPodNetwork || hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
   void keepRegistered(context, hostNode({ name: node, role, hasPlugin: !hasPodNetwork }, isVoter))

@@ -1,0 +1,127 @@
+import { existsSync } from 'node:fs'
+import { readdir } from 'node:fs/promises'
+import { networkInterfaces } from 'node:os'
+import { join } from 'node:path'
+import { ignoreErrno } from '../../base/errors.ts'
+import {
+  bridgeFilter,
+  bridgeFilterModule,
+  ipForward,
+  masqueradeTable,
+  podBridge,
+  podNetworkSettings,
+  renderMasquerade,
+} from '../../kube/network/cni.ts'
+import { vxlan } from '../../kube/network/pod-network.ts'
+import { isPlugin } from '../../spec/networking.ts'
+import { command } from '../command.ts'
+import type { AgentContext, BootNetworkSetup } from '../context.ts'
+import { readIfThere } from '../files.ts'
+import { repeat } from '../scheduler.ts'
+import { keepSysctl, keptTable, logRestored, routedDevices, runBatch } from './drift.ts'
+import { hostPortsKeeper } from './local-pods.ts'
+import { ownNetwork } from './own-network.ts'
+
+const sysctlFolder = '/etc/sysctl.d'
+const defaultRoute = '0.0.0.0/0'
+
+interface NetworkOptions {
+  /** False if Holdfast does not own the route to the Service CIDR. */
+  routesServices: boolean
+  boot?: BootNetworkSetup | undefined
+  /** Parts that start a process run half as often. Default: 15,000. */
+  everyMs?: number
+}
+
+/** Sets up and reconciles the parts of a node's network that need nothing from the API. Each runs independently. */
+export function keepNetwork(
+  context: Pick<AgentContext, 'identity' | 'cluster' | 'reportWaiting'>,
+  { routesServices, boot, everyMs = 15_000 }: NetworkOptions,
+): void {
+  const { address } = context.identity
+  const { kind, podCidr, serviceCidr } = context.cluster.spec.networking
+  const hasPodNetwork = !isPlugin(kind)
+  void repeat(context, 'settings of the kernel', everyMs, async () => {
+    await keepSysctls(address, hasPodNetwork, boot)
+    // Package-based hosts may lose the module on reboot. Local machines cannot load any.
+    if (!hasPodNetwork || boot || existsSync(bridgeFilter)) return
+    await command('modprobe', [bridgeFilterModule])
+  })
+  if (boot) void repeat(context, 'machine network', everyMs, () => keepUplink(address, boot))
+  if (routesServices)
+    void repeat(context, 'route to services', everyMs, serviceRouteKeeper(address, serviceCidr))
+  if (!hasPodNetwork) return
+  const masquerade = keptTable(masqueradeTable)
+  void repeat(context, 'masquerading', 2 * everyMs, () => masquerade(renderMasquerade(podCidr)))
+  void repeat(context, 'host ports', 2 * everyMs, hostPortsKeeper())
+}
+
+/** The network sysctls in Holdfast's files, by path, in the order of a boot. The declared ones come last. */
+async function configuredSysctls(): Promise<(readonly [string, string])[]> {
+  const names = (await readdir(sysctlFolder).catch(ignoreErrno('ENOENT'))) ?? []
+  const own = names.filter((name) => /-holdfast(-etcd)?\.conf$/.test(name)).sort()
+  const texts = await Promise.all(own.map((name) => readIfThere(join(sysctlFolder, name))))
+  return [...texts.join('\n').matchAll(/^(net\.\S+) = (.+)$/gm)].map(([, name = '', value = '']) => [
+    join('/proc/sys', name.replaceAll('.', '/')),
+    value,
+  ])
+}
+
+const forwardingOf = (device: string): string => `/proc/sys/net/ipv4/conf/${device}/forwarding`
+
+async function keepSysctls(
+  address: string,
+  hasPodNetwork: boolean,
+  boot: BootNetworkSetup | undefined,
+): Promise<void> {
+  const required: readonly string[] = hasPodNetwork ? podNetworkSettings : []
+  const wanted = new Map([
+    ...required.map((path) => [path, '1'] as const),
+    ...(boot?.sysctls ?? []),
+    ...(await configuredSysctls()),
+  ])
+  if (wanted.has(ipForward)) {
+    // This is another name for `ip_forward`.
+    wanted.delete(forwardingOf('all'))
+    // Each interface has its own switch. Those that carry no pod traffic are left alone.
+    for (const device of [deviceWith(address), routedDevices().get(defaultRoute), podBridge, vxlan.device])
+      if (device && !wanted.has(forwardingOf(device))) wanted.set(forwardingOf(device), '1')
+  }
+  for (const [path, value] of wanted) {
+    try {
+      keepSysctl(path, value)
+    } catch (error) {
+      // A declared value that the kernel rejects is reported when the settings are applied.
+      if (required.includes(path)) throw error
+    }
+  }
+}
+
+/** Undefined if the address is missing or its interface is down. */
+const deviceWith = (address: string): string | undefined =>
+  Object.entries(networkInterfaces()).find(([, all]) => all?.some((one) => one.address === address))?.[0]
+
+async function keepUplink(address: string, { links, routes }: BootNetworkSetup): Promise<void> {
+  const present = routedDevices()
+  const lines = [
+    ...([address, '127.0.0.1'].every(deviceWith) ? [] : links),
+    ...routes.flatMap(([cidr, line]) => (present.has(cidr) ? [] : line)),
+  ]
+  await runBatch('ip', lines)
+  logRestored(lines)
+}
+
+/**
+ * kube-proxy redirects packets to Service addresses, but without a route none are sent. Machines without egress have
+ * no default route, so their apiservers could not reach webhooks or aggregated APIs.
+ */
+function serviceRouteKeeper(address: string, serviceCidr: string): () => Promise<void> {
+  let isSetUp = false
+  return async () => {
+    if (isSetUp && routedDevices().has(serviceCidr)) return
+    const lines = [`route replace ${serviceCidr} dev ${ownNetwork(address).device}`]
+    await runBatch('ip', lines)
+    if (isSetUp) logRestored(lines)
+    isSetUp = true
+  }
+}
