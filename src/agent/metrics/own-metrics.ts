@@ -20,7 +20,7 @@ import { waiting } from '../program.ts'
 export interface MetricsSource {
   /** The client URL of this master's member of each etcd cluster. */
   etcdUrls(): Partial<Record<EtcdName, string>>
-  apiserverPort(): number
+  apiserverUrl(): string
   /** Newest first. */
   recentBackups(): Promise<Backup[]>
   seat?: string

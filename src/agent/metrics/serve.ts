@@ -55,7 +55,7 @@ export async function serveMetrics(source: MetricsSource): Promise<never> {
 
 function metricsServer(source: MetricsSource): Server {
   const own = ownMetrics(source, async () =>
-    getOnLoopback(source.apiserverPort(), readinessPath, {}, 3_000).then(
+    getLocal(`${source.apiserverUrl()}${readinessPath}`, {}, 3_000).then(
       (answer) => answer.resume().statusCode === 200,
       () => false,
     ),
@@ -72,7 +72,7 @@ function metricsServer(source: MetricsSource): Server {
     if (url) return text(await withEtcd(url, (client) => client.metrics()))
     if (job !== 'kube-controller-manager' && job !== 'kube-scheduler') return response.writeHead(404).end()
     const encoding = { 'accept-encoding': request.headers['accept-encoding'] ?? 'identity' }
-    const passed = await getOnLoopback(ports[job], '/metrics', encoding, requestTimeoutMs)
+    const passed = await getLocal(`https://127.0.0.1:${ports[job]}/metrics`, encoding, requestTimeoutMs)
     const kept = Object.entries(passed.headers).filter(([name]) => /^content-(type|encoding)$/.test(name))
     return pipeline(passed, response.writeHead(passed.statusCode ?? 502, Object.fromEntries(kept)))
   }
@@ -90,9 +90,8 @@ function metricsServer(source: MetricsSource): Server {
 }
 
 /** The controllers' certificates are self-signed. */
-async function getOnLoopback(
-  port: number,
-  path: string,
+async function getLocal(
+  url: string,
   headers: Record<string, string>,
   timeoutMs: number,
 ): Promise<IncomingMessage> {
@@ -105,6 +104,6 @@ async function getOnLoopback(
     rejectUnauthorized: false,
     signal: AbortSignal.timeout(timeoutMs),
   }
-  const answer = await sendRequest(new URL(`https://127.0.0.1:${port}${path}`), options)
+  const answer = await sendRequest(new URL(url), options)
   return answer.on('error', () => {})
 }

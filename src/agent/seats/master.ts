@@ -99,7 +99,7 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
   void serveMetrics({
     seat,
     etcdUrls: () => ({ main: clientUrl(cluster, 'main', seat), events: clientUrl(cluster, 'events', seat) }),
-    apiserverPort: () => ports.apiserver,
+    apiserverUrl: () => `https://127.0.0.1:${ports.apiserver}`,
     recentBackups: () => recentBackups(context),
   })
 

@@ -92,7 +92,9 @@ async function planRun(operation: Operation, cluster: string, options: RebootOpt
   const observed = await observeForReboot(context)
   const finished = turns.at('finished')
   const left = (hosts ?? observed.nodes.map(({ name }) => name)).filter((name) => !finished.includes(name))
-  const idle = ifNeeded && patch === undefined ? await needingNoReboot(context, observed, left) : []
+  // A patch may change the answer, but a host that cannot give one must fail before it is drained.
+  const current = ifNeeded ? await needingNoReboot(context, observed, left) : []
+  const idle = patch === undefined ? current : []
   const plan = planReboots(observed, {
     due: left.filter((name) => !idle.includes(name) || turns.of(name)),
     rebooting: turns.at('rebooting'),

@@ -2,14 +2,15 @@ import { describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { certificateUsers } from '../../../src/control-plane/kubeadm/agent/other-pods.ts'
 import { masterPortFor } from '../../../src/control-plane/kubeadm/balancer/gateway.ts'
-import { endpointGaps, externalAdvice } from '../../../src/control-plane/kubeadm/checks/existing-endpoint.ts'
-import { kubeVipFor } from '../../../src/control-plane/kubeadm/manifests/kube-vip.ts'
+import { endpointGaps } from '../../../src/control-plane/kubeadm/checks/existing-endpoint.ts'
+import { kubeVipFor, obsoleteKubeVip } from '../../../src/control-plane/kubeadm/manifests/kube-vip.ts'
 import { existingEndpoint } from '../../../src/control-plane/kubeadm/observe/endpoint-choice.ts'
 import {
   bindingProblems,
   portProblems,
   reroutingWarnings,
 } from '../../../src/control-plane/kubeadm/preflight/endpoint.ts'
+import { existingEndpointProblems } from '../../../src/control-plane/kubeadm/preflight/existing-endpoint.ts'
 import { planConversion } from '../../../src/core/plan/convert.ts'
 import { withMasters } from '../../../src/kube/kubeadm/cluster-configuration.ts'
 import { configurationWith, master, podWith, type Shape, said, seenWith } from './seen.ts'
@@ -41,6 +42,11 @@ describe('an endpoint', () => {
       'lb:6443',
       { facts: { a: resolving('10.0.0.1'), b: resolving('10.0.0.2') } },
     ],
+    [
+      'a VIP that kubelet reports',
+      `${vip}:6443`,
+      { nodes: { ...three, a: { ...master, internalIp: vip } }, facts: { a: { vipDaemons: ['kube-vip'] } } },
+    ],
     ['a load balancer on each node', '127.0.0.1:8443', {}],
     ['one that was kept before a recovery to one master', `${vip}:6443`, { nodes: guarded }],
     [
@@ -63,6 +69,11 @@ describe('an endpoint', () => {
     ["a master's address", '10.0.0.1:6443', {}],
     ["a master's name", 'a.example.com', {}],
     ['a name for one master', 'lb', { facts: { a: resolving('10.0.0.1'), b: resolving('10.0.0.1') } }],
+    [
+      'a name for one master, which resolves it to loopback',
+      'lb',
+      { facts: { a: resolving('127.0.1.1'), b: resolving('10.0.0.1') } },
+    ],
     ['that of a single master', vip, { nodes: {} }],
     ['one that an earlier release routes', 'lb', { facts: { d: { balancer: '' } } }],
     ['one whose load balancers are down', 'lb', { facts: { a: { files: ['holdfast-endpoint'] } } }],
@@ -87,7 +98,7 @@ describe('advice for a spare', () => {
   const advice = (facts: Shape['facts']) => {
     const observed = kept({ facts })
     const spares = observed.nodes.slice(3)
-    return said([...endpointGaps(observed, spares), ...externalAdvice(observed, spares)])
+    return said(existingEndpointProblems(observed, { joining: spares, leaving: [], masters: [] }))
   }
   const holder = (...lines: string[]) => ({
     networks: [`${vip}/32`],
@@ -144,6 +155,36 @@ test('a plan warns before it renames the endpoint or hides client addresses from
   expect(paths(false)).toEqual(['endpoint'])
 })
 
+describe('a master is not demoted', () => {
+  const keepalived = { networks: [`${vip}/32`], vipDaemons: ['keepalived'] }
+  const other = { vipDaemons: ['keepalived'] }
+  const listing = (...lasts: number[]) => ({
+    backends: lasts.map((last) => ({ file: '/lb.cfg', line: `server 10.0.0.${last}:6443;` })),
+  })
+  const resolving = (address: string) => ({
+    servers: { 'admin.conf': `https://${vip}:6443` },
+    serverAddresses: [address],
+  })
+  function errors(facts: Shape['facts']) {
+    const observed = kept({ facts, endpoint: { ...endpoint, existing: { host: vip, port: 6443 } } })
+    const [a, b] = observed.nodes
+    return existingEndpointProblems(observed, { joining: [], leaving: [a], masters: [b] }).map(
+      ({ severity }) => severity,
+    )
+  }
+
+  test.each([
+    [
+      'while it could keep the VIP',
+      { a: { ...keepalived, hasUncheckedVip: true }, b: other },
+      { a: keepalived, b: other },
+    ],
+    ['while only it runs keepalived', { a: keepalived }, { a: keepalived, b: other }],
+    ['while it is the last backend', { d: listing(1) }, { d: listing(1, 2) }],
+    ['while its endpoint is its own apiserver', { a: resolving('127.0.0.1') }, { a: resolving(vip) }],
+  ])('%s', (_, broken, fixed) => expect([errors(broken), errors(fixed)]).toEqual([['error'], []]))
+})
+
 describe("kube-vip's manifest", () => {
   const pod = (variables: object, path: string) => ({
     spec: {
@@ -192,6 +233,17 @@ describe("kube-vip's manifest", () => {
       copy({ kubeVip: { 'holdfast-kube-vip/vip.yml': text }, copied }).files.length
 
     expect([having('old', [path]), having(atob(base64), [path]), having('own', [])]).toEqual([1, 0, 0])
+  })
+
+  test('is obsolete once no master can be running it', () => {
+    const obsolete = (nodes: Shape['nodes'], a = {}) => {
+      const observed = kept({ nodes, facts: { a, d: { kubeVip: { 'holdfast-kube-vip/vip.yml': '' } } } })
+      return obsoleteKubeVip(observed, observed.nodes[3]).length
+    }
+
+    expect(obsolete({})).toBe(1)
+    expect(obsolete({}, { kubeVip: { 'manifests/vip.yml': '' } })).toBe(0)
+    expect(obsolete({ a: { ...master, unreachable: 'down' } })).toBe(0)
   })
 
   test('is not copied to another subnet, or without the files that it mounts', () => {

@@ -7,7 +7,7 @@ import { changeHostsFile } from '../../../agent/node/hosts-file.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { apiPortIn, flagIn, flagsOf, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
 import { withName } from '../host/hosts-file.ts'
-import { endpointDropIn, endpointFile, kubeadmFile } from '../host/paths.ts'
+import { balancerConfig, endpointDropIn, endpointFile, kubeadmFile } from '../host/paths.ts'
 import { textOf } from './files.ts'
 
 /** Needs no agent, so it keeps working after `release`. kube-proxy gets a copy of /etc/hosts when it starts. */
@@ -61,9 +61,16 @@ export async function pointKubeconfigs({ servers }: { servers: Record<string, st
 }
 
 /**
- * kubeadm points a master's kubelet at the local apiserver. Without Holdfast's load balancer, nothing serves that
- * address on a spare, so kubelet has to switch to the cluster's own endpoint.
+ * Like kubeadm, points a new master's kubelet at the local apiserver. If a DaemonSet serves the cluster's own endpoint,
+ * no kubelet could otherwise start it after an outage.
  */
+export async function useLocalApiserver(manifests: Manifests): Promise<void> {
+  const address = flagIn(manifests, 'kube-apiserver', 'advertise-address')
+  if (address && existsSync(kubeadmFile) && !existsSync(endpointFile) && !existsSync(balancerConfig))
+    await pointKubeconfigs({ servers: { 'kubelet.conf': `https://${address}:${apiPortIn(manifests)}` } })
+}
+
+/** Switches a spare's kubelet to the cluster's own endpoint, because no load balancer serves the local address. */
 export async function leaveLocalApiserver(manifests: Manifests): Promise<void> {
   if (existsSync(endpointFile)) return
   const port = apiPortIn(manifests)

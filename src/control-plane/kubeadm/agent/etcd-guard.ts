@@ -5,6 +5,7 @@ import { until } from '../../../base/until.ts'
 import { dataFolderIn } from '../../../kube/kubeadm/static-pod.ts'
 import { guardFile, manifestWithoutData, originalEtcdManifest } from '../host/paths.ts'
 import { forcesNewCluster, withoutBootstrap } from '../manifests/etcd-guard.ts'
+import { releaseVip } from './other-pods.ts'
 import { manifestPath, ownManifests, processOf, restartApiserver, writeManifest } from './static-pods.ts'
 
 /**
@@ -46,6 +47,7 @@ const waitOptions = { timeoutMs: 2 * 60_000, everyMs: 200 }
 async function restartEtcd(manifest: string): Promise<void> {
   const old = processOf('etcd')
   const runsAgain = (): boolean => ![old, undefined].includes(processOf('etcd'))
+  await releaseVip()
   await restartApiserver()
   await writeManifest('etcd', manifest)
   if (await until(runsAgain, waitOptions)) return

@@ -12,10 +12,11 @@ import { standbyFolder } from '../host/kube-vip.ts'
 import * as paths from '../host/paths.ts'
 import type { CarriedFile } from '../manifests/master-files.ts'
 import { deletedWithMaster, masterFiles, nodesAuthority } from '../manifests/needed-files.ts'
+import { useLocalApiserver } from './endpoint.ts'
 import { copiedFiles, placeFiles } from './files.ts'
 import { keepCrossSigned } from './key-history.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
-import { startKubeVip, stopKubeVip } from './other-pods.ts'
+import { standbyKubeVip, startKubeVip, stopKubeVip } from './other-pods.ts'
 import { forgetCluster } from './own-state.ts'
 import { endPod, manifestPath, moveIfThere, ownManifests, writeManifest } from './static-pods.ts'
 
@@ -42,6 +43,8 @@ export async function prepareMaster({
     'kubeconfig admin',
     'kubeconfig controller-manager',
     'kubeconfig scheduler',
+    // On the first master, kube-vip often mounts it.
+    ...(standbyKubeVip().includes('super-admin.conf') ? ['kubeconfig super-admin'] : []),
   ])
     await kubeadm(['init', 'phase', ...phase.split(' ')], input)
   await keepCrossSigned()
@@ -79,8 +82,9 @@ export async function startMember({ manifest }: { manifest: string }): Promise<v
 }
 
 export async function endControlPlane(): Promise<void> {
-  await stopKubeVip()
   for (const component of masterManifests.toReversed()) await endPod(component)
+  // Last, because kubelet may ignore removed manifests until `endPod` has restarted it.
+  await stopKubeVip()
   await forgetManifests()
 }
 
@@ -98,6 +102,7 @@ export async function startPods({ manifests }: { manifests: Manifests }): Promis
   }
   // The controllers start last.
   if (existsSync(manifestPath('kube-scheduler'))) await startKubeVip()
+  if (manifests['kube-scheduler']) await useLocalApiserver(ownManifests())
 }
 
 /** Stops everything but etcd, which has to leave its cluster first. */

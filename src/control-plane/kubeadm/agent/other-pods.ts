@@ -1,5 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { rmdir } from 'node:fs/promises'
+import { networkInterfaces } from 'node:os'
+import { command } from '../../../agent/command.ts'
 import { until } from '../../../base/until.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { inKubernetes, isWithin } from '../../../kube/kubeadm/paths.ts'
@@ -32,11 +34,26 @@ export async function startKubeVip(): Promise<void> {
   await rmdir(standby).catch(() => {})
 }
 
-/** Keeps the manifest. kube-vip gets time to remove the VIP and to release its lease. */
+/** The text of the kube-vip manifests that this host would run as a master. */
+export const standbyKubeVip = (): string =>
+  manifestNames(standby)
+    .map((name) => textOf(`${standby}/${name}`))
+    .join('\n')
+
+/** Lets another master take the VIP at once. kube-vip can only release its lease while the local apiserver runs. */
+export const releaseVip = (): Promise<void> =>
+  terminate(staticPodProcesses().filter(({ program }) => program === 'kube-vip'))
+
+/** Keeps the manifest. */
 export async function stopKubeVip(): Promise<void> {
-  const names = runningKubeVip()
-  for (const name of names) await moveIfThere(`${manifestsFolder}/${name}`, `${standby}/${name}`)
-  if (names.length > 0) await terminate(staticPodProcesses().filter(({ program }) => program === 'kube-vip'))
+  for (const name of runningKubeVip()) await moveIfThere(`${manifestsFolder}/${name}`, `${standby}/${name}`)
+  const manifests = standbyKubeVip()
+  if (!manifests) return
+  await releaseVip()
+  // In BGP mode the VIP stays on the loopback interface, where it would cut this host off (kube-vip/kube-vip#1563).
+  for (const [, address] of manifests.matchAll(/\b(?:vip_)?address\W+(?:value\W+)?([\d.]+)/g))
+    if (networkInterfaces()['lo']?.some(({ cidr }) => cidr === `${address}/32`))
+      await command('ip', ['address', 'delete', `${address}/32`, 'dev', 'lo'])
 }
 
 /** Such pods usually read a certificate once, and would keep using it until it expires. kubelet restarts them. */

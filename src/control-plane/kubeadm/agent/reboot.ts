@@ -9,6 +9,7 @@ import { apiPortIn, hostIn } from '../../../kube/kubeadm/static-pod.ts'
 import { gatewayUnit } from '../host/paths.ts'
 import { rebootCommand } from '../host/reboot-command.ts'
 import { ownMember } from './etcd.ts'
+import { releaseVip } from './other-pods.ts'
 import { lockHolder, ownPause } from './own-state.ts'
 import { adminApi } from './restart.ts'
 import { isActive, ownManifests, restartApiserver } from './static-pods.ts'
@@ -26,6 +27,7 @@ export async function rebootMaster(): Promise<void> {
   const units = [...(hasGateway ? [gatewayUnit] : []), 'kubelet']
   try {
     await command('systemctl', ['stop', ...units])
+    await releaseVip()
     if (hasGateway) await sleep(takeOverMs)
     // kubelet is stopped, so the apiserver stays down.
     await restartApiserver()

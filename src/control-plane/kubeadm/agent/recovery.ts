@@ -17,6 +17,7 @@ import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../../../kube/kubeadm/static-pod.ts'
 import * as paths from '../host/paths.ts'
 import { withoutBootstrap } from '../manifests/etcd-guard.ts'
+import { useLocalApiserver } from './endpoint.ts'
 import { clusterUuid, copyEtcdTools, shortfallMb, withOwnMember } from './etcd.ts'
 import { setAside } from './master.ts'
 import { startKubeVip } from './other-pods.ts'
@@ -294,6 +295,7 @@ export async function endRecovery(): Promise<void> {
   await rmdir(paths.recoveryManifests).catch(() => {})
   await rm(paths.recoverySnapshot, { force: true })
   await startKubeVip()
+  await useLocalApiserver(ownManifests())
   // The restored data may not include this Node, and kubelet registers it only at startup.
   await command('systemctl', ['restart', 'kubelet'])
 }

@@ -26,7 +26,7 @@ import type { HealingNote } from '../../../core/healing/leadership.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
 import { freeSpace, type LastAttempt } from '../../../kube/etcd/space.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
-import { apiPortIn, quotaIn } from '../../../kube/kubeadm/static-pod.ts'
+import { ownApiserverUrl, quotaIn } from '../../../kube/kubeadm/static-pod.ts'
 import { cniConfigFile } from '../../../kube/network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import { healingOf } from '../../../spec/healing.ts'
@@ -104,7 +104,7 @@ export async function runResident(): Promise<void> {
     watchManifestCopies(reportWaiting)
     void serveMetrics({
       etcdUrls: () => ({ main: ownUrl() }),
-      apiserverPort: () => Number(apiPortIn(ownManifests())),
+      apiserverUrl: () => ownApiserverUrl(ownManifests()),
       recentBackups: () => backupsInFolder(backupsFolder).list(identity.cluster, ignoreUnreadable),
     })
     void sleep(minuteMs).then(() => loop('backups', minuteMs, () => backUpIfDue(cluster, pool?.healer)))

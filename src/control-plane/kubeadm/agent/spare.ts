@@ -11,6 +11,7 @@ import { withoutBootstrap } from '../manifests/etcd-guard.ts'
 import { leaveLocalApiserver } from './endpoint.ts'
 import { guardEtcd } from './etcd-guard.ts'
 import { endControlPlane, keepData, startPods } from './master.ts'
+import { stopKubeVip } from './other-pods.ts'
 import { forgetCluster, ownPause } from './own-state.ts'
 import { untilApiserverWorks } from './restart.ts'
 import {
@@ -47,6 +48,7 @@ export async function standBy(observed?: { etcdManifest: string }): Promise<void
   // Without etcd the apiserver cannot serve, and a graceful shutdown would take 30 s.
   await rm(manifestPath('kube-apiserver'), { force: true })
   signal('kube-apiserver', 'SIGKILL')
+  await stopKubeVip()
   await leaveLocalApiserver(kept)
   await endControlPlane()
   await keepData(dataFolderIn(kept))

@@ -1,15 +1,13 @@
 import { type Problem, warning } from '../../../base/errors.ts'
-import { type HostNode, hostPortOf } from '../../../core/plan/host-node.ts'
-import { hostIn } from '../../../kube/kubeadm/static-pod.ts'
+import type { HostNode } from '../../../core/plan/host-node.ts'
 import { andList } from '../../../spec/nearest.ts'
-import { addressesOf, type HostFacts } from '../host/facts.ts'
-import { runningKubeVip } from '../manifests/kube-vip.ts'
-import { isSameHost, urlOf } from '../observe/endpoint-choice.ts'
+import { addressesOf } from '../host/facts.ts'
+import { isSameHost, resolvedOn, urlOf } from '../observe/endpoint-choice.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 
 /** What an administrator must change so that the cluster's own endpoint works with other masters. Pure. */
 
-type Observed = Pick<ObservedCluster, 'endpoint' | 'nodes' | 'facts'>
+export type Observed = Pick<ObservedCluster, 'endpoint' | 'nodes' | 'facts'>
 
 /**
  * Gaps that the hosts show, until they are fixed.
@@ -23,41 +21,31 @@ export function endpointGaps(observed: Observed, candidates: readonly HostNode[]
   ]
 }
 
-/** Holdfast cannot see a load balancer or DNS record outside the cluster, so a plan can only say what it needs. */
-export function externalAdvice(observed: Observed, joining: readonly HostNode[]): Problem[] {
-  const { endpoint, nodes, facts } = observed
-  const { host } = endpoint.existing ?? {}
-  const isOnHosts = [...facts.values()].some(
-    (own) => own.vipDaemons.length > 0 && holdsEndpoint(observed, own),
-  )
-  const hasBackends = nodes.some((node) => node.member && backendsOf(observed, node).length > 0)
-  const hasKubeVip = [...facts.values()].some((own) =>
-    runningKubeVip(own).some(([, text]) => host && text.includes(host)),
-  )
-  const isDirect = endpoint.existing?.port === endpoint.port
-  if (!host || hasKubeVip || (isOnHosts && (hasBackends || isDirect))) return []
-  return joining.map(({ name, address }) =>
-    warning(
-      `nodes.${name}`,
-      `Holdfast does not manage ${hostPortOf(endpoint)}, so it cannot add ${name} to it`,
-      `Add ${address}:${endpoint.port} to that load balancer, with a health check on /readyz. A spare fails the check until it becomes a master.`,
-    ),
-  )
-}
-
 /** The addresses of the cluster's own endpoint. */
-export const existingAddresses = ({ endpoint: { existing }, facts }: Observed): string[] =>
+export const existingAddresses = ({ endpoint: { existing }, nodes, facts }: Observed): string[] =>
   existing
-    ? [
-        ...[...facts.values()].flatMap(({ servers, serverAddresses }) =>
-          hostIn(servers['admin.conf']) === existing.host ? serverAddresses : [],
-        ),
-        existing.host,
-      ]
+    ? [...nodes.flatMap((node) => resolvedOn(node, facts.get(node.name), existing.host)), existing.host]
     : []
 
-const holdsEndpoint = (observed: Observed, own: HostFacts): boolean =>
-  existingAddresses(observed).some((address) => addressesOf(own).includes(address))
+/** The node that currently holds the endpoint's VIP, if it runs this daemon. */
+export function vipHolder(observed: Observed, daemon: 'keepalived' | 'kube-vip'): HostNode | undefined {
+  const addresses = existingAddresses(observed)
+  return observed.nodes.find(({ name, address }) => {
+    const own = observed.facts.get(name)
+    return (
+      own?.vipDaemons.includes(daemon) &&
+      addressesOf(own).some((one) => one !== address && addresses.includes(one))
+    )
+  })
+}
+
+export const runsKeepalived = ({ facts }: Observed, { name }: HostNode): boolean =>
+  facts.get(name)?.vipDaemons.includes('keepalived') ?? false
+
+/** Whether connections to the endpoint's port on this node go to its own apiserver, and not to a load balancer. */
+export const isDirect = ({ endpoint, facts }: Observed, { name }: HostNode): boolean =>
+  endpoint.existing?.port === endpoint.port &&
+  !facts.get(name)?.backends.some(({ line }) => line.includes(`:${endpoint.port}`))
 
 interface Backend {
   /** The node that runs the load balancer. */
@@ -69,7 +57,10 @@ interface Backend {
 }
 
 /** The lines in any node's HAProxy or nginx configuration that point at this node's apiserver. */
-function backendsOf({ endpoint, facts }: Observed, { name, address, internalIp }: HostNode): Backend[] {
+export function backendsOf(
+  { endpoint, facts }: Observed,
+  { name, address, internalIp }: HostNode,
+): Backend[] {
   const isOwn = (word: string): boolean => {
     const [host = '', port] = word.split(':')
     return Number(port) === endpoint.port && ([address, internalIp].includes(host) || isSameHost(host, name))
@@ -100,20 +91,16 @@ function missingBackends(observed: Observed, node: HostNode): Problem[] {
 }
 
 /** keepalived has per-host priorities and peers, so its configuration is not copied. */
-function missingDaemon(observed: Observed, { name, unreachable }: HostNode): Problem[] {
-  const { endpoint, nodes, facts } = observed
-  const runsIt = (node: string): boolean => facts.get(node)?.vipDaemons.includes('keepalived') ?? false
-  const holder = nodes.find((node) => {
-    const own = facts.get(node.name)
-    return own && (node.member || node.isInPool) && runsIt(node.name) && holdsEndpoint(observed, own)
-  })
-  if (!holder || unreachable || runsIt(name)) return []
-  const isDirect = endpoint.existing?.port === endpoint.port && !facts.get(holder.name)?.backends.length
+function missingDaemon(observed: Observed, node: HostNode): Problem[] {
+  const [{ endpoint }, { name, unreachable }] = [observed, node]
+  const holder = vipHolder(observed, 'keepalived')
+  if (!holder || !(holder.member ?? holder.isInPool) || unreachable || runsKeepalived(observed, node))
+    return []
   return [
     warning(
       `nodes.${name}`,
       `${name} does not run keepalived, so it cannot take over ${endpoint.existing?.host}`,
-      isDirect
+      isDirect(observed, holder)
         ? `Set it up as on ${holder.name}, with a check that keeps the VIP away while the local apiserver is down.`
         : `Set up keepalived and the load balancer as on ${holder.name}, with the lowest priority. Add ${name} to any \`unicast_peer\` lists.`,
     ),
@@ -122,15 +109,15 @@ function missingDaemon(observed: Observed, { name, unreachable }: HostNode): Pro
 
 /** A node that joined before there was a load balancer may still use the first master. */
 const bypassingKubelets = ({ endpoint, nodes, facts }: Observed): Problem[] =>
-  nodes.flatMap(({ name, member }) => {
-    const host = hostIn(facts.get(name)?.servers['kubelet.conf'])
-    const used = nodes.find(
-      (node) => (node.member || node.isInPool) && [node.address, node.name].includes(host),
-    )
-    if (!used || (member && used.name === name)) return []
+  nodes.flatMap((node) => {
+    const { name, member } = node
+    const server = URL.parse(facts.get(name)?.servers['kubelet.conf'] ?? '')
+    const [first = server?.hostname ?? '', other] = resolvedOn(node, facts.get(name), server?.hostname ?? '')
+    const used = nodes.find((one) => (one.member ?? one.isInPool) && [one.address, one.name].includes(first))
+    if (!used || other || (used === node && (member || Number(server?.port) !== endpoint.port))) return []
     return warning(
       `nodes.${name}`,
       `kubelet on ${name} uses only the apiserver on ${used.name}`,
-      `Set \`server: ${urlOf(endpoint)}\` in its /etc/kubernetes/kubelet.conf, and restart it.`,
+      `Make sure that its /etc/kubernetes/kubelet.conf uses ${urlOf(endpoint)}, and that this resolves to the load balancer.`,
     )
   })

@@ -43,12 +43,14 @@ export interface HostFacts {
   filtersBridges: boolean
   /** The server in each of `kubeconfigs`. */
   servers: Record<string, string>
-  /** What the server in admin.conf resolves to. Empty once Holdfast manages that name. */
+  /** What the server in admin.conf, or else in kubelet.conf, resolves to. Empty once Holdfast manages that name. */
   serverAddresses: string[]
   /** Its kube-vip manifests, running or not, by their path in /etc/kubernetes. */
   kubeVip: Record<string, string>
   /** The running daemons that can move a VIP: `keepalived` or `kube-vip`. */
   vipDaemons: string[]
+  /** Its keepalived holds a VIP regardless of the health of local services. */
+  hasUncheckedVip: boolean
   /** The `server` lines of an administrator's HAProxy or nginx. */
   backends: { file: string; line: string }[]
   hostname: string
@@ -125,10 +127,11 @@ for unit in ${paths.balancerUnit} ${paths.gatewayUnit} ${paths.agentUnit}; do te
 text backups "$(find ${paths.backupsFolder} -name '*.json' -exec stat -c %Y {} + 2>/dev/null)"
 text since "$(stat -c %Y ${paths.guardFile} 2>/dev/null; sed -n 's/^btime //p' /proc/stat)"
 text vip "$(grep -hsxE 'keepalived|kube-vip' /proc/[0-9]*/comm)"
+text keepalived "$(grep -RhsoE --include='*.conf' '^\\s*(vrrp_instance|virtual_server|track_(script|process|file))' /etc/keepalived)"
 text backends "$(grep -RHsE --include='*.cfg' --include='*.conf' '^\\s*server\\s' /etc/haproxy /etc/nginx)"
 cd ${kubernetesFolder} 2>/dev/null || exit 0
 for path in manifests/* ${standbyFolder}/*; do ! grep -qs '${kubeVipImage.source}' "$path" || file "$path"; done
-[ -e ${paths.endpointFile} ] || text resolved "$(sed -n 's|.* server: "*https://\\([^:"]*\\).*|\\1|p' admin.conf 2>/dev/null | xargs -r timeout 2 getent ahostsv4)"
+[ -e ${paths.endpointFile} ] || text resolved "$(sed -n 's|.* server: "*https://\\([^:"]*\\).*|\\1|p' admin.conf kubelet.conf 2>/dev/null | head -n 1 | xargs -r timeout 2 getent ahostsv4)"
 text files "$(find -L . -type f 2>/dev/null | cut -c 3-)"
 for name in ${[...new Set([...certificateFiles, ...kubeconfigs])].join(' ')} /var/lib/kubelet/pki/kubelet-client-current.pem; do
   text "\${name#/var/lib/kubelet/pki/}" "$(sed -n '/BEGIN CERT/,/END CERT/p;/client-certificate-data:/p;/ server:/p' $name 2>/dev/null)"
@@ -191,6 +194,8 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
       [...printed].filter(([path]) => ['manifests', standbyFolder].includes(dirname(path))),
     ),
     vipDaemons: [...new Set(lines('vip'))],
+    hasUncheckedVip:
+      printed.has('keepalived') && lines('keepalived').every((line) => line.endsWith('vrrp_instance')),
     backends: lines('backends').map((match) => ({
       file: match.replace(/:.*/, ''),
       line: match.replace(/^.*?:/, '').trim(),

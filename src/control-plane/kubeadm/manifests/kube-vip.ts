@@ -1,3 +1,4 @@
+import { isIPv4 } from 'node:net'
 import { basename } from 'node:path'
 import { messageOf } from '../../../base/errors.ts'
 import { stringifyKubernetesYaml } from '../../../base/kubernetes-yaml.ts'
@@ -11,6 +12,7 @@ import type { CarriedFile } from './master-files.ts'
 
 /** A new master or spare gets the masters' kube-vip manifest, so that it can hold their VIP. Pure. */
 
+type Observed = { nodes: readonly HostNode[]; facts: ReadonlyMap<string, HostFacts> }
 type KubeVipHost = Pick<HostNode, 'name' | 'address'> & Pick<HostFacts, 'interfaces'>
 
 export const runningKubeVip = (own: HostFacts | undefined): [path: string, text: string][] =>
@@ -25,10 +27,7 @@ export interface KubeVipCopies {
 }
 
 /** Never replaces a manifest that an administrator has put on the host. */
-export function kubeVipFor(
-  { nodes, facts }: { nodes: readonly HostNode[]; facts: ReadonlyMap<string, HostFacts> },
-  next: HostNode,
-): KubeVipCopies {
+export function kubeVipFor({ nodes, facts }: Observed, next: HostNode): KubeVipCopies {
   const own = facts.get(next.name)
   const model = nodes.find((node) => isMaster(node) && runningKubeVip(facts.get(node.name)).length > 0)
   const source = model && facts.get(model.name)
@@ -54,6 +53,16 @@ export function kubeVipFor(
   }
 }
 
+/** A spare's manifests, once the administrator has removed kube-vip from all masters. */
+export function obsoleteKubeVip({ nodes, facts }: Observed, { name }: HostNode): string[] {
+  const mayRunIt = (node: HostNode): boolean =>
+    !!node.unreachable || runningKubeVip(facts.get(node.name)).length > 0
+  if (nodes.some((node) => node.member && mayRunIt(node))) return []
+  return Object.keys(facts.get(name)?.kubeVip ?? {})
+    .filter((path) => path.startsWith(standbyFolder))
+    .map(inKubernetes)
+}
+
 const adminConf = inKubernetes('admin.conf')
 
 /** @throws Error if the pod needs something that `next` may not have */
@@ -75,14 +84,20 @@ function translate(manifest: string, model: KubeVipHost, next: KubeVipHost): Sta
   return pod
 }
 
-/** Maps the model's address, as in `bgp_routerid`, and its interfaces. The VIP stays, even while the model holds it. */
+/** Maps the model's addresses, as in `bgp_routerid`, and its interfaces. The VIP stays, even while the model holds it. */
 function translateWord(word: string, model: KubeVipHost, next: KubeVipHost): string {
   if (word === model.address) return next.address
-  const networks = model.interfaces.flatMap(({ device, network }) => (device === word ? network : []))
+  // A VIP is never the first address of an interface.
+  const primary = model.interfaces.filter(
+    (one) => one === model.interfaces.find(({ device }) => device === one.device),
+  )
+  const networks = primary.flatMap(({ device, network }) =>
+    device === word || (network.startsWith(`${word}/`) && !network.endsWith('/32')) ? network : [],
+  )
   if (networks.length === 0) return word
   const found = next.interfaces.find(({ network }) =>
     addressesOf({ networks }).some((address) => sharesNetwork(address, network)),
   )
   if (!found) throw new Error(`${next.name} has no interface in the subnet of ${word} (${networks[0]})`)
-  return found.device
+  return isIPv4(word) ? found.network.replace(/\/.*/, '') : found.device
 }

@@ -22,6 +22,12 @@ function endpointIn(
   return { host, port: Number(port) }
 }
 
+/** The addresses of a host name, if the node's kubeconfig uses it. Loopback counts as the node's own address. */
+export const resolvedOn = ({ address }: HostNode, own: HostFacts | undefined, host: string): string[] =>
+  own && hostIn(own.servers['admin.conf'] ?? own.servers['kubelet.conf']) === host.toLowerCase()
+    ? own.serverAddresses.map((one) => (one.startsWith('127.') ? address : one))
+    : []
+
 /**
  * The endpoint of a cluster that was already highly available: it has several masters behind an address that is not
  * any one master's. Undefined once Holdfast routes the API on any node. Pure.
@@ -38,15 +44,15 @@ export function existingEndpoint(
     ({ files, balancer }) => balancer !== undefined || files.includes(basename(endpointFile)),
   )
   if (isRouted || ['', endpointName(cluster)].includes(existing.host)) return undefined
-  const masters = nodes.filter(({ member }) => member)
-  const resolved = [...facts.values()].flatMap(({ servers, serverAddresses }) =>
-    hostIn(servers['admin.conf']) === existing.host.toLowerCase() ? serverAddresses : [],
-  )
+  // After a recovery, lost masters have only their taint.
+  const masters = nodes.filter(({ member, isTainted, unreachable }) => member ?? (isTainted && unreachable))
+  const resolved = masters.flatMap((node) => resolvedOn(node, facts.get(node.name), existing.host))
   const addresses = resolved.length > 0 ? resolved : [existing.host]
-  const isOneMaster = masters.some(
-    ({ name, address, internalIp }) =>
-      isSameHost(name, existing.host) || addresses.every((one) => [address, internalIp].includes(one)),
-  )
+  const isOneMaster = masters.some(({ name, address, internalIp }) => {
+    // kubelet may report a VIP that its host held when it started.
+    const own = facts.get(name)?.vipDaemons.length ? [address] : [address, internalIp]
+    return isSameHost(name, existing.host) || addresses.every((one) => own.includes(one))
+  })
   // Only a cluster that kept its endpoint is guarded without being routed. That outlasts a recovery or a DNS change.
   const isGuarded = nodes.some((node) => node.isGuarded)
   const isKept = isOneMaster

@@ -7,7 +7,7 @@ import { mastersAmong } from '../../../spec/host-roles.ts'
 import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
 import { clusterIn } from '../host/settings.ts'
 import { fingerprintsOf } from '../manifests/fingerprint.ts'
-import { kubeVipFor } from '../manifests/kube-vip.ts'
+import { kubeVipFor, obsoleteKubeVip } from '../manifests/kube-vip.ts'
 import type { Access } from '../observe/access.ts'
 import type { HostsObservation } from '../observe/hosts.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -17,6 +17,13 @@ import { reachableHosts, stepOn } from './agents.ts'
 const namesOf = (hosts: readonly Pick<HostSpec, 'name'>[]): string[] => hosts.map(({ name }) => name)
 const sparesIn = ({ spec }: ClusterSpec): string[] =>
   namesOf((spec.hosts ?? []).filter(({ role }) => role === 'spare'))
+
+/** A spare that an earlier release prepared has no copy. It gets one when it is next prepared for another reason. */
+function hasCurrentKubeVip(observed: ObservedCluster, node: HostNode): boolean {
+  const hasCopy = Object.keys(observed.facts.get(node.name)?.kubeVip ?? {}).length > 0
+  if (!hasCopy && !observed.endpoint.existing) return true
+  return kubeVipFor(observed, node).files.length + obsoleteKubeVip(observed, node).length === 0
+}
 
 /** The spares whose keys, certificates, manifests and files match a current master's. Changes nothing. */
 export async function currentSpares(
@@ -31,7 +38,7 @@ export async function currentSpares(
       sparesIn(cluster).includes(node.name) &&
       node.hasSpareManifests &&
       node.isPrepared &&
-      kubeVipFor(observed, node).files.length === 0 &&
+      hasCurrentKubeVip(observed, node) &&
       node.expiring.length === 0 &&
       needed.every((name) => node.certificateNames.includes(name)),
   )

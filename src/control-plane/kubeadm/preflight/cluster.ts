@@ -23,7 +23,6 @@ import { isManifestCopy } from '../../../kube/kubeadm/static-pod.ts'
 import { mastersAmong } from '../../../spec/host-roles.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
-import { endpointGaps, externalAdvice } from '../checks/existing-endpoint.ts'
 import { addressesOf, editsFileOn } from '../host/facts.ts'
 import { standbyFolder } from '../host/kube-vip.ts'
 import { manifestsFolder } from '../host/paths.ts'
@@ -46,6 +45,7 @@ import {
   reroutingWarnings,
   unreachedProblems,
 } from './endpoint.ts'
+import { existingEndpointProblems } from './existing-endpoint.ts'
 import { localServiceProblems } from './local-services.ts'
 import { driftProblems, hostSpecificProblems } from './manifest-drift.ts'
 import { retirementProblems } from './retirement.ts'
@@ -105,7 +105,9 @@ export async function refusals(
   const joined = (spec.hosts ?? [])
     .filter(({ name }) => nodesIn(steps, 'join-hosts').includes(name))
     .map(newNode)
-  const newMasters = [...observed.nodes, ...joined].filter(({ name }) => scope.joining.includes(name))
+  const named = (names: readonly string[]): HostNode[] =>
+    [...observed.nodes, ...joined].filter(({ name }) => names.includes(name))
+  const [newMasters, leaving] = [named(scope.joining), named(nodesIn(steps, 'retire-master'))]
   const asked = await Promise.all([
     ...compared.map((node) => driftOn(access, observed, node, scope)),
     ...(model
@@ -139,12 +141,10 @@ export async function refusals(
           ...memberProblems(observed),
           ...keyFolderProblems(observed),
           ...otherStaticPods(observed, model, newMasters),
-          ...endpointGaps(observed, newMasters),
-          ...externalAdvice(
-            observed,
-            newMasters.filter(({ isPrepared }) => !isPrepared),
-          ),
         ]
+      : []),
+    ...(model || leaving.length > 0
+      ? existingEndpointProblems(observed, { joining: newMasters, leaving, masters: named(wanted) })
       : []),
     ...asked.flat(),
   ]
@@ -365,7 +365,7 @@ const guardProblems = ({ nodes, facts }: ObservedCluster, guarded: readonly stri
     if (!manifests.some((one) => one.includes('kube-vip'))) return []
     return warning(
       `nodes.${name}`,
-      `kube-vip on ${name} releases its VIP while the local apiserver restarts`,
-      'If it holds the VIP, clients lose API access until another master takes over. Use a maintenance window.',
+      `kube-vip on ${name} cannot serve the VIP while the local apiserver restarts`,
+      'Its clients lose API access until another master takes over, or with BGP until the restart ends. Use a maintenance window.',
     )
   })

@@ -1,3 +1,4 @@
+import { basename, dirname } from 'node:path'
 import { InvalidInputError } from '../../../base/errors.ts'
 import { untilClear } from '../../../base/until.ts'
 import { apiRoute, namesToCertify } from '../../../core/plan/api-route.ts'
@@ -10,7 +11,7 @@ import { imagesIn, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
 import type { KubeadmInput } from '../agent/kubeadm.ts'
 import { editsFileOn } from '../host/facts.ts'
 import { inheritedEditsFile, keyHistoryFile } from '../host/paths.ts'
-import { kubeVipFor } from '../manifests/kube-vip.ts'
+import { kubeVipFor, obsoleteKubeVip } from '../manifests/kube-vip.ts'
 import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
 import { manifestsFor, masterHost, peerUrl } from '../manifests/new-manifests.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -101,6 +102,9 @@ export async function copyFromMaster(
     })
   const generated = [...blanks, ...kubeVipFor(observed, node).files]
   if (generated.length > 0) await agents.run(host, 'write-files', { files: generated })
+  // Hidden instead of deleted, because a former master's manifest is the administrator's.
+  for (const path of obsoleteKubeVip(observed, node))
+    await host.run(['mv', path, `${dirname(path)}/.${basename(path)}`])
   if (edits) {
     const files = await agents.run(model.host, 'read-files', { paths: [edits] })
     await agents.run(host, 'write-files', {
@@ -152,16 +156,19 @@ async function startMaster(
   if (apiserver) await context.agents.run(host, 'start-pods', { manifests: { 'kube-apiserver': apiserver } })
   await untilReady(context, host)
   const nodes = observed.nodes.map((other) => (other.name === node.name ? asMaster(other) : other))
-  // A spare already runs keepalived. A worker gets it in a later step, together with the other masters' new peers.
-  const balancer = node.isInPool && node.gateway ? context.cluster.spec.balancer : undefined
   const isRouted = !observed.endpoint.existing
   if (isRouted) {
-    await routeApi(
-      context,
-      { node, host },
-      observed,
-      apiRoute(asMaster(node), nodes, context.wanted, balancer),
+    const { gateway, ...route } = apiRoute(
+      asMaster(node),
+      nodes,
+      context.wanted,
+      context.cluster.spec.balancer,
     )
+    // A spare already runs keepalived. A worker gets it in a later step, together with the other masters' new peers.
+    await routeApi(context, { node, host }, observed, {
+      ...route,
+      ...(node.isInPool && node.gateway && gateway && { gateway }),
+    })
     await restartKubelet(context, { node, host })
   }
   await context.agents.run(host, 'start-pods', { manifests: controllers })

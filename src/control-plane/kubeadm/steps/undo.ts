@@ -15,6 +15,7 @@ import type { StateStore } from '../../../state/store/store.ts'
 import { stopGateway } from '../balancer/gateway.ts'
 import { removeUnits } from '../balancer/rooted-service.ts'
 import { agentUnit, guardFile, originalEtcdManifest } from '../host/paths.ts'
+import { urlOf } from '../observe/endpoint-choice.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { stopBalancer } from './balancer.ts'
 import {
@@ -134,10 +135,14 @@ export async function restoreEndpoint(context: StepContext, names: readonly stri
 /** Also removes the masters' applied settings, because no update follows to replace them with a worker's. */
 export async function undoMasters(context: StepContext, names: readonly string[]): Promise<void> {
   const observed = await context.observe()
-  for (const one of nodesNamed(context, observed, names))
-    await (one.node.unreachable
+  for (const one of nodesNamed(context, observed, names)) {
+    const { unreachable, manifests } = one.node
+    if (observed.endpoint.existing && manifests.includes('kube-apiserver'))
+      await pointKubelet(context, one, { 'kubelet.conf': urlOf(observed.endpoint) })
+    await (unreachable
       ? removeMember(context, observed, one.node)
       : leaveControlPlane(context, observed, one, { keepsData: false, forgetsSettings: true }))
+  }
 }
 
 /** Keeps the backups that the agents took. */
