@@ -17,7 +17,9 @@ import { createSecretsKey } from '../../../state/pki/secrets-keys.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { readHostFacts } from '../host/facts.ts'
 import { kubeadmAddons } from '../host/installed.ts'
+import { withoutProxy } from '../host/login-proxy.ts'
 import { bootstrapMark, kubeadmFile, placeholderMark } from '../host/paths.ts'
+import { unpack } from '../host/unpack.ts'
 import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.ts'
 import { manifestsFor } from '../manifests/new-manifests.ts'
 import { endpointName, urlOf } from '../observe/endpoint-choice.ts'
@@ -34,24 +36,19 @@ import { hostsNamed, type StepContext, workingMaster } from './step-context.ts'
 const installTimeoutMs = 15 * 60_000
 const kubeadmTimeoutMs = 5 * 60_000
 
-/**
- * `kubeadm` is renamed last, so a host that has it has everything. An existing container runtime is not ours to
- * replace.
- */
-const installScript = `
+/** An existing container runtime is not ours to replace. */
+const checkScript = `
 set -e
 if [ -n "$(ls -A /var/lib/containerd 2>/dev/null)" ] && [ ! -e /opt/holdfast/bin ]; then
   echo "this host has a container runtime already: install kubeadm, kubelet and kubectl $3 next to it, or remove it" >&2
   exit 1
 fi
-echo "$2  $1" | sha256sum --check --quiet
-tar -xzf "$1" -C / --transform 's,^\\./opt/holdfast/bin/kubeadm$,./opt/holdfast/bin/.kubeadm,'
-sync -f /opt/holdfast
-rm "$1"
-`
+echo "$2  $1" | sha256sum --check --quiet`
 
+/** `kubeadm` is renamed last, so a host that has it has everything. */
 const startScript = `
 set -e
+sync -f /opt/holdfast
 systemctl daemon-reload
 systemctl enable --quiet holdfast-boot containerd kubelet
 systemctl start holdfast-boot
@@ -68,7 +65,8 @@ export async function installBinaries(context: StepContext, names: readonly stri
     context.progress(`copying to ${name}`)
     await host.upload(path, archive)
     const args = [archive, sha256, kubernetesVersion]
-    await host.run(['sh', '-c', installScript, 'sh', ...args], { timeoutMs: installTimeoutMs })
+    await host.run(['sh', '-c', checkScript, 'sh', ...args], { timeoutMs: installTimeoutMs })
+    await unpack(host, archive, '/', '/opt/holdfast/bin/kubeadm')
     await host.writeFile('/etc/containerd/config.toml', containerdConfig(await cgroupVersion(host)))
     // Unlike on other clouds, no agent starts it.
     const unit = `${kubeletUnit}\n[Install]\nWantedBy=multi-user.target\n`
@@ -171,7 +169,7 @@ export async function bootstrapCluster(context: StepContext, names: readonly str
   const skipped = ['preflight', ...(former ? ['control-plane', 'etcd'] : [])]
   await host.run(
     ['kubeadm', 'init', `--skip-phases=${skipped}`, '--skip-token-print', `--config=${kubeadmFile}`],
-    { timeoutMs: kubeadmTimeoutMs },
+    { env: withoutProxy, timeoutMs: kubeadmTimeoutMs },
   )
   // A restored cluster gets its objects from the backup.
   const identity = { name, address, port: endpoint.port }
@@ -216,7 +214,10 @@ const discoveryFile = '/etc/kubernetes/holdfast-discovery.conf'
 export async function joinHosts(context: StepContext, names: readonly string[]): Promise<void> {
   const observed = await context.observe()
   const { host: master, node } = workingMaster(context, observed)
-  const { stdout } = await master.run(['kubeadm', 'token', 'create', '--ttl=15m'], { timeoutMs: 60_000 })
+  const { stdout } = await master.run(['kubeadm', 'token', 'create', '--ttl=15m'], {
+    env: withoutProxy,
+    timeoutMs: 60_000,
+  })
   const token = stdout.trim()
   try {
     await Promise.all(
@@ -226,7 +227,7 @@ export async function joinHosts(context: StepContext, names: readonly string[]):
     )
   } finally {
     const [id = ''] = token.split('.')
-    await master.run(['kubeadm', 'token', 'delete', id], { timeoutMs: 60_000 })
+    await master.run(['kubeadm', 'token', 'delete', id], { env: withoutProxy, timeoutMs: 60_000 })
   }
   // kubeadm may exit before kubelet has registered its node.
   const api = await context.api()
@@ -277,7 +278,7 @@ async function joinHost(
   await host.writeFile(joinFile, JSON.stringify(configuration))
   try {
     const join = ['kubeadm', 'join', '--skip-phases=preflight', '--config', joinFile] as const
-    await host.run(join, { timeoutMs: kubeadmTimeoutMs })
+    await host.run(join, { env: withoutProxy, timeoutMs: kubeadmTimeoutMs })
   } finally {
     await host.run(['rm', '-f', joinFile, discoveryFile])
   }
