@@ -14,8 +14,10 @@ import type { Node } from '../../../kube/api/objects.ts'
 import type { ClusterConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
 import { nodePath, whyNotReady } from '../../../kube/kubeadm/nodes.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
+import { hostIn } from '../../../kube/kubeadm/static-pod.ts'
 import { withoutV } from '../../../spec/kubernetes-version.ts'
 import { readInstalled } from '../host/installed.ts'
+import { keepingProxy } from '../host/login-proxy.ts'
 import { heldPackages, holdPackages, installPackages, type WantedPackages } from '../host/packages.ts'
 import { upgradeFolder } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
@@ -76,7 +78,14 @@ async function upgradeNode(
   // The plan has run the preflight.
   const kept = (await readInstalled(await context.api())).map(({ name }) => name)
   const skipped = ['preflight', ...phasesToSkip(addons, kept)]
+  const { pods = {}, servers = {} } = observed.facts.get(node.name) ?? {}
+  const direct = [
+    observed.endpoint.name,
+    ...Object.values(servers).map(hostIn),
+    ...observed.nodes.filter(isMaster).map(({ address }) => address),
+  ]
   await host.run(['kubeadm', 'upgrade', ...verb, `--skip-phases=${skipped}`, `--patches=${patchesFolder}`], {
+    env: keepingProxy(pods['kube-scheduler'], direct),
     timeoutMs: upgradeTimeoutMs,
   })
   if (isMaster(node)) {
