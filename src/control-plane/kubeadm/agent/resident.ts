@@ -38,7 +38,7 @@ import { backupsInFolder } from '../../../state/backups/folder.ts'
 import { repairDuty } from '../../../state/store/heartbeats.ts'
 import { agentUnit, backupsFolder, manifestPlaces, spareManifests, statusFile } from '../host/paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../host/settings.ts'
-import { closeEveryMs, sessionKeeper } from './balancer.ts'
+import { closeEveryMs, keepRedirect, sessionKeeper } from './balancer.ts'
 import { type CatchUp, catchUpAlone, catchUpPart, specFollower } from './catch-up.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { stopPublisher } from './components.ts'
@@ -86,6 +86,7 @@ export async function runResident(): Promise<void> {
   void keepRegistered(context, hostNode({ name: node, role, hasPlugin: !hasPodNetwork }, isVoter))
   loop('name of the endpoint', 5_000, keepEndpointName)
   loop('load balancer', closeEveryMs, sessionKeeper())
+  loop('redirect', 5_000, keepRedirect)
   loop('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
   if (stored.role === 'master' || stored.pool)
     await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), node)])
