@@ -4,7 +4,7 @@ import { type NetworkingKind, networkingChoice } from '../../spec/networking.ts'
 import type { Translation } from '../../spec/parse.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import type { YamlDocument } from '../../spec/yaml-source.ts'
-import { cidrIn, clusterDocument, orNothing, versionIn, words } from './common.ts'
+import { cidrIn, clusterDocument, versionIn, words } from './common.ts'
 import {
   type ClusterNetworking,
   type Context,
@@ -209,23 +209,17 @@ function etcdOf(spec: Field, context: Context): object {
   const interval = intervals[0]?.text()
   for (const one of intervals) if (one.value === interval) one.use()
   const extraArgs = kopsEtcdFlags(clusters, context)
-  const backups = orNothing({ interval, retention: retentionIn(clusters, context) })
+  const backups = { interval, retention: retentionIn(clusters) }
   return { etcd: { ...Object.fromEntries(sizes), extraArgs }, backups }
 }
 
+const defaultRetentionDays = 90
+
 /** Both etcd clusters share one retention policy, so the longer period applies. */
-function retentionIn(clusters: readonly Field[], context: Context): object | undefined {
-  const fields = clusters
-    .map((one) => one.at('manager.backupRetentionDays'))
-    .filter((one) => one.number() !== undefined)
-  const weekly = Math.ceil(Math.max(...fields.map(({ value }) => Number(value))) / 7)
-  for (const field of fields)
-    context.warn(
-      field,
-      `becomes \`backups.retention.weekly: ${weekly}\`, which includes the current week`,
-      'To keep a backup of every day, set `backups.retention.daily`.',
-    )
-  return fields.length > 0 ? { weekly } : undefined
+function retentionIn(clusters: readonly Field[]): object {
+  const days = clusters.map((one) => one.at('manager.backupRetentionDays').number() ?? defaultRetentionDays)
+  // Each day keeps its last backup, so just after midnight the first two are only minutes old.
+  return { daily: (days.length > 0 ? Math.max(...days) : defaultRetentionDays) + 2 }
 }
 
 function serviceAccountsOf(spec: Field): object[] | undefined {

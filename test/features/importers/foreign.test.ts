@@ -3,9 +3,11 @@ import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { readIniInventory } from '../../../src/features/importers/ansible-ini.ts'
 import { importer } from '../../../src/features/importers/translate.ts'
+import { defaultRetention } from '../../../src/spec/backups.ts'
 import { loadDeclaration } from '../../../src/spec/load.ts'
 import { parseDocuments } from '../../../src/spec/parse.ts'
 import { readYaml } from '../../../src/spec/yaml-source.ts'
+import { expiredBackups } from '../../../src/state/backups/retention.ts'
 import { mutationsOf } from '../../mutations.ts'
 import { answerOf, problemLines, transcripts } from '../../spec/transcripts.ts'
 import { silentFields } from './silent-fields.ts'
@@ -176,9 +178,11 @@ test('a variable that k0sctl would expand is refused in settings too', () => {
 })
 
 test.each([
-  [[90, 90], 13],
-  [[30, 365], 53],
-])('kops backups that are kept for %j days become %i weekly ones', ([main, events], weekly) => {
+  [[90, 90], 90],
+  [[30, 365], 365],
+  [[30, null], 90],
+  [[null, null], 90],
+])('kops backups that are kept for %j days still reach back %i days', ([main, events], days) => {
   const text = `apiVersion: kops.k8s.io/v1alpha2
 kind: Cluster
 metadata: {name: shop}
@@ -191,7 +195,17 @@ spec:
 
   const { documents } = parseDocuments([{ text, file: 'x' }], { importer: importer() })
 
-  expect(documents[0]?.spec).toMatchObject({ backups: { retention: { weekly } } })
+  // The worst case is just after midnight.
+  const [dayMs, nowMs] = [86_400_000, Date.parse('2026-01-01T00:00:00Z')]
+  const declared = documents[0].spec as { backups?: { retention: object } }
+  const retention = { ...defaultRetention, ...declared.backups?.retention }
+  const backups = Array.from({ length: 800 }, (_, n) => ({
+    ...{ cluster: 'shop', uuid: '', etcd: 'main' as const, manual: false, generation: 1, retention },
+    takenAt: new Date(nowMs - (n * dayMs) / 2).toISOString(),
+  }))
+  const expired = expiredBackups(backups, nowMs)
+  const oldest = backups.findLast((one) => !expired.includes(one))
+  expect(Math.floor((nowMs - Date.parse(oldest.takenAt)) / dayMs)).toBe(days)
 })
 
 test.each([
