@@ -20,6 +20,17 @@ test('kube-proxy restarts once each time that its rules vanish, and is left alon
   expect(await restartsFor([false, false, true, false, false, true, false])).toEqual([3, 6])
 })
 
+test('one listing that misses the rules does not restart kube-proxy', async () => {
+  const listings = [true, false, true]
+  const check = kubeProxyKeeper(
+    async () => listings.shift(),
+    () => expect.unreachable(),
+  )
+
+  await check()
+  await check()
+})
+
 test('a restart that fails is repeated', async () => {
   expect(await restartsFor([true, false, false, false], 1)).toEqual([2])
 })

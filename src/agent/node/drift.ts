@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { sha256Of } from '../../base/digest.ts'
+import { HostCommandError } from '../../base/exec/host.ts'
 import { formatIpv4 } from '../../spec/cidr.ts'
 import { command } from '../command.ts'
 import { print } from '../program.ts'
@@ -20,6 +21,13 @@ export function logRestored(changes: readonly string[]): void {
 export async function runBatch(program: 'ip' | 'bridge', lines: readonly string[]): Promise<void> {
   if (lines.length > 0) await command(program, ['-force', '-batch', '-'], { input: `${lines.join('\n')}\n` })
 }
+
+/** The output of an nft `list` command; empty if the table or chain does not exist. Other errors are thrown. */
+export const listRules = (what: string): Promise<string> =>
+  command('nft', ['--terse', `list ${what}`]).catch((error: unknown) => {
+    if (error instanceof HostCommandError && error.stderr.includes('Error: No such file')) return ''
+    throw error
+  })
 
 /** Undefined if it cannot be read. For files in /proc and /sys, a synchronous read takes the least CPU time. */
 export function readKernel(path: string): string | undefined {

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
-import { readdir } from 'node:fs/promises'
+import { readdir, readFile } from 'node:fs/promises'
 import { networkInterfaces } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { ignoreErrno } from '../../base/errors.ts'
 import {
   bridgeFilter,
@@ -13,10 +13,10 @@ import {
   renderMasquerade,
 } from '../../kube/network/cni.ts'
 import { vxlan } from '../../kube/network/pod-network.ts'
+import { bootScriptsFolder, sysctlsFile } from '../../kube/settings/machine-files.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { command } from '../command.ts'
 import type { AgentContext, BootNetworkSetup } from '../context.ts'
-import { readIfThere } from '../files.ts'
 import { repeat } from '../scheduler.ts'
 import { keepSysctl, keptTable, logRestored, routedDevices, runBatch } from './drift.ts'
 import { hostPortsKeeper } from './local-pods.ts'
@@ -53,18 +53,41 @@ export function keepNetwork(
   if (!hasPodNetwork) return
   const masquerade = keptTable(masqueradeTable)
   void repeat(context, 'masquerading', 2 * everyMs, () => masquerade(renderMasquerade(podCidr)))
-  void repeat(context, 'host ports', 2 * everyMs, hostPortsKeeper())
+  void repeat(context, 'host ports', 2 * everyMs, hostPortsKeeper(everyMs / 5))
 }
 
-/** The network sysctls in Holdfast's files, by path, in the order of a boot. The declared ones come last. */
-async function configuredSysctls(): Promise<(readonly [string, string])[]> {
-  const names = (await readdir(sysctlFolder).catch(ignoreErrno('ENOENT'))) ?? []
-  const own = names.filter((name) => /-holdfast(-etcd)?\.conf$/.test(name)).sort()
-  const texts = await Promise.all(own.map((name) => readIfThere(join(sysctlFolder, name))))
-  return [...texts.join('\n').matchAll(/^(net\.\S+) = (.+)$/gm)].map(([, name = '', value = '']) => [
+type Sysctl = readonly [path: string, value: string]
+
+const filesIn = async (folder: string): Promise<string[]> =>
+  ((await readdir(folder).catch(ignoreErrno('ENOENT'))) ?? []).map((name) => join(folder, name))
+
+/** Without comments. A file that cannot be read counts as empty. */
+async function textOf(files: readonly string[]): Promise<string> {
+  const texts = await Promise.all(files.map((file) => readFile(file, 'utf8').catch(() => '')))
+  return texts.join('\n').replaceAll(/^[ \t]*[#;].*/gm, '')
+}
+
+const sysctlsIn = async (files: readonly string[]): Promise<Sysctl[]> =>
+  [...(await textOf(files)).matchAll(/^(net\.\S+) = (.+)$/gm)].map(([, name = '', value = '']) => [
     join('/proc/sys', name.replaceAll('.', '/')),
     value,
   ])
+
+/** Holdfast's defaults, except for those that the user's files mention, followed by the declared sysctls. */
+async function configuredSysctls(boot: BootNetworkSetup | undefined): Promise<Sysctl[]> {
+  const files = (await filesIn(sysctlFolder)).filter((file) => file.endsWith('.conf') && file !== sysctlsFile)
+  const own = files.filter((file) => /\/9\d-holdfast(-etcd)?\.conf$/.test(file))
+  const others = files.filter((file) => !own.includes(file))
+  const overrides = await textOf(['/etc/sysctl.conf', ...others, ...(await filesIn(bootScriptsFolder))])
+  const defaults = [
+    ...(boot?.sysctls ?? []),
+    // Early releases wrote per-interface settings that weaken a host, such as `route_localnet`.
+    ...(await sysctlsIn(own)).filter(([path]) => !path.includes('/conf/')),
+  ]
+  return [
+    ...defaults.filter(([path]) => path === ipForward || !overrides.includes(basename(path))),
+    ...(await sysctlsIn([sysctlsFile])),
+  ]
 }
 
 const forwardingOf = (device: string): string => `/proc/sys/net/ipv4/conf/${device}/forwarding`
@@ -77,10 +100,10 @@ async function keepSysctls(
   const required: readonly string[] = hasPodNetwork ? podNetworkSettings : []
   const wanted = new Map([
     ...required.map((path) => [path, '1'] as const),
-    ...(boot?.sysctls ?? []),
-    ...(await configuredSysctls()),
+    // Other pod networks change sysctls themselves, such as `rp_filter`.
+    ...(await configuredSysctls(boot)).filter(([path]) => hasPodNetwork || path === ipForward),
   ])
-  if (wanted.has(ipForward)) {
+  if (hasPodNetwork) {
     // This is another name for `ip_forward`.
     wanted.delete(forwardingOf('all'))
     // Each interface has its own switch. Those that carry no pod traffic are left alone.

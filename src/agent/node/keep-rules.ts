@@ -5,9 +5,9 @@ import {
   renderReservedPorts,
   reservedPortsTable,
 } from '../../kube/network/reserved-ports.ts'
-import { command, ctr } from '../command.ts'
+import { ctr } from '../command.ts'
 import { print } from '../program.ts'
-import { keptTable } from './drift.ts'
+import { keptTable, listRules } from './drift.ts'
 
 const everyMs = 15_000
 
@@ -22,21 +22,24 @@ export function kubeProxyKeeper(
 ): () => Promise<void> {
   let had = false
   return async () => {
-    const has = await hasRules()
+    // A listing can race with kube-proxy's own update, so a loss must be seen twice.
+    const has = (await hasRules()) || (had && (await hasRules()))
     if (had && !has) await restart()
     had = has
   }
 }
 
+/** An old nft may crash on kube-proxy's sets, and dump core each time. It can still list tables. */
+let canListChains = true
+
 /** A flushed table keeps its chains, so this looks for the rule that sends traffic to Services. */
 async function hasKubeProxyRules(): Promise<boolean> {
-  const nft = (line: string) => command('nft', ['--terse', line], { timeoutMs: everyMs })
+  if (!(await listRules('tables')).split('\n').includes('table ip kube-proxy')) return false
   try {
-    return (await nft('list chain ip kube-proxy nat-prerouting')).includes('jump')
+    return !canListChains || (await listRules('chain ip kube-proxy nat-prerouting')).includes('jump')
   } catch (error) {
-    if (error instanceof HostCommandError && error.stderr.includes('No such file')) return false
-    // An old nft may crash on kube-proxy's sets, but it can still list tables.
-    return (await nft('list tables')).split('\n').includes('table ip kube-proxy')
+    canListChains = error instanceof HostCommandError && error.exitStatus === 1
+    return true
   }
 }
 
@@ -60,11 +63,12 @@ export function keepRules(reservations: () => Promise<Reservation[]>, intervalMs
   const keep = () => reservations().then(renderReservedPorts).then(keepPorts).finally(keepKubeProxy)
   // A host may not have nft, so log each error once. In iptables mode, kube-proxy detects a flush itself.
   let lastReason = ''
-  const check = () =>
-    keep().catch((error: unknown) => {
+  const check = async (): Promise<void> => {
+    await keep().catch((error: unknown) => {
       if (messageOf(error) !== lastReason) print(`nftables rules: ${messageOf(error)}`)
       lastReason = messageOf(error)
     })
+    setTimeout(check, intervalMs).unref()
+  }
   void check()
-  setInterval(check, intervalMs).unref()
 }

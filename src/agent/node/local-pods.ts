@@ -1,6 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { networkInterfaces } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { ignoreErrno } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
 import {
@@ -13,7 +14,7 @@ import {
 import { formatIpv4, parseIpv4, tryRange } from '../../spec/cidr.ts'
 import { command, toolsPath } from '../command.ts'
 import { readIfThere } from '../files.ts'
-import { logRestored, readKernel, routedDevices, runBatch } from './drift.ts'
+import { listRules, logRestored, readKernel, routedDevices, runBatch } from './drift.ts'
 
 /** The CNI plugins connect a pod once, when it starts. This restores their work from the results that containerd caches. */
 
@@ -82,10 +83,17 @@ const portmap = (verb: 'ADD' | 'DEL', id: string, attachment: CniResult): Promis
     },
   })
 
-/** Runs the portmap plugin again for each pod whose `hostPort` has no rules, or fewer than before. */
-export function hostPortsKeeper(): () => Promise<void> {
+/** False for a pod that is being deleted, and for an address that leaked. */
+const isConnected = ({ result }: CniResult): boolean => isUp(result?.interfaces?.[1]?.name ?? '')
+
+/**
+ * Runs the portmap plugin again for each pod whose `hostPort` has no rules, or fewer than before.
+ * @param teardownMs how long a deleted pod may keep its interface after losing its rules. Restoring those would take the
+ * port from the pod that replaces it, because the oldest rule wins.
+ */
+export function hostPortsKeeper(teardownMs: number): () => Promise<void> {
   const known = new Map<string, { attachment: CniResult; rules: number }>()
-  const list = (): Promise<string> => command('nft', ['list table ip cni_hostport']).catch(() => '')
+  const list = (): Promise<string> => listRules('table ip cni_hostport')
   // A pod's rules have its sandbox ID as their comment. All pods depend on the jumps.
   const count = (table: string, id: string): number =>
     table.split('\n').filter((line) => line.includes(id) || line.includes('jump ')).length
@@ -100,9 +108,15 @@ export function hostPortsKeeper(): () => Promise<void> {
       if (table.includes(id)) await portmap('DEL', id, attachment)
       known.delete(id)
     }
-    for (const [id, attachment] of mapped) {
+    const isLost = (id: string): boolean => {
       const before = known.get(id)
-      if (before ? count(table, id) < before.rules : !table.includes(id)) {
+      return before ? count(table, id) < before.rules : !table.includes(id)
+    }
+    if (mapped.some(([id]) => isLost(id))) await sleep(teardownMs)
+    for (const [id, attachment] of mapped) {
+      if (isLost(id)) {
+        // The plugin enables `route_localnet` on the interface that leads to the pod, which must not be the uplink.
+        if (!isConnected(attachment) || ![...routedDevices().values()].includes(podBridge)) continue
         if (table.includes(id)) await portmap('DEL', id, attachment)
         await portmap('ADD', id, attachment)
         logRestored([`the host ports of sandbox ${id}`])

@@ -27,7 +27,8 @@ export const bootScriptsTimeoutMs = 5 * 60_000
 
 const folder = '/etc/holdfast/settings'
 const proxyFile = `${folder}/proxy.env`
-const sysctlsFile = '/etc/sysctl.d/99-zz-holdfast.conf'
+export const bootScriptsFolder = `${folder}/scripts`
+export const sysctlsFile = '/etc/sysctl.d/99-zz-holdfast.conf'
 
 const ownedByRoot = (path: string, content: string): MachineFile => ({ path, content, mode: 0o600 })
 const readable = (path: string, content: string): MachineFile => ({ path, content, mode: 0o644 })
@@ -140,7 +141,7 @@ function scriptFile(record: SettingsRecord, { name, script }: BootScript): Machi
   // With Windows line endings, the shebang would refer to "sh\r".
   const text = textOf(record, script).replaceAll('\r\n', '\n')
   return {
-    path: `${folder}/scripts/${name}`,
+    path: `${bootScriptsFolder}/${name}`,
     content: text.startsWith('#!') ? text : `#!/bin/sh -e\n${text}`,
     mode: 0o700,
   }

@@ -20,6 +20,7 @@ import { until } from '../../../src/base/until.ts'
 import { bootScript, networkIn } from '../../../src/clouds/local/machine/boot.ts'
 import type { KubeApi } from '../../../src/kube/api/api.ts'
 import { cniConfigFile, cniResultFile } from '../../../src/kube/network/cni.ts'
+import { bootScriptsFolder } from '../../../src/kube/settings/machine-files.ts'
 
 deepStrictEqual(Object.keys(networkInterfaces()), [], 'this script needs namespaces of its own')
 
@@ -110,7 +111,11 @@ const addOthers = "nft 'add table inet other; add chain inet other in; add rule 
 sh(`ip link add eth0 type veth peer name switch; ip link set switch up
   ${script.match(/^ip .*/gm).join('\n')}
   ${addOthers}
-  rm -rf /etc/cni /etc/sysctl.d; mkdir /etc/sysctl.d
+  rm -rf /etc/cni /etc/sysctl.d; mkdir -p /etc/sysctl.d ${bootScriptsFolder}
+  echo 'net.ipv4.conf.all.route_localnet = 1' >/etc/sysctl.d/90-holdfast.conf
+  printf 'net.ipv4.conf.all.rp_filter=2\nnet.ipv4.ip_forward=0\n#arp_notify\n' >/etc/sysctl.d/99-own.conf
+  sysctl -q -p /etc/sysctl.d/99-own.conf
+  echo 'echo 0 >/proc/sys/net/bridge/bridge-nf-call-ip6tables' | tee ${bootScriptsFolder}/own | sh
   printf 'net.ipv4.tcp_retries2 = 7\nnet.ipv4.ip_local_reserved_ports = 3,1,2\n' >/etc/sysctl.d/99-zz-holdfast.conf`)
 keepNetwork(context, { routesServices: true, boot: networkIn(script), everyMs })
 keepRules(async () => [{ addresses: [network.address], ports: [10250] }], 2 * everyMs)
@@ -125,6 +130,11 @@ await until(() => missingIn(observe()).length === 0, limits)
 await sleep(4 * everyMs)
 const first = observe()
 deepStrictEqual(missingIn(first), [])
+// The user's overrides stay, unless they break the network.
+deepStrictEqual(
+  sh('cd /proc/sys/net; cat ipv4/conf/all/rp_filter bridge/*-ip6tables ipv4/ip_forward'),
+  '2\n0\n1\n',
+)
 isApiUp = false
 outage.reject(new Error('the API is down'))
 
@@ -158,4 +168,10 @@ for (const [index, fault] of faults.entries()) {
   await sleep(everyMs)
   deepStrictEqual(observe(), first)
 }
+deepStrictEqual(sh('cd /proc/sys/net/ipv4/conf; cat all/route_localnet eth0/route_localnet'), '0\n0\n')
+
+// A pod that is being deleted loses its rules first, then its interface, and its address last.
+sh('nft flush table ip cni_hostport; ip -n web link del eth0')
+await sleep(10 * everyMs)
+deepStrictEqual(sh('nft list table ip cni_hostport').includes('abc123'), false)
 process.exit()
