@@ -20,7 +20,8 @@ export interface SelfTestOptions extends CommonOptions {
 }
 
 /** Based on us-east-1 list prices; see docs/reference/aws-self-test.md for the breakdown. */
-const cost = 'It costs about 0.25 USD per hour or partial hour in us-east-1, and up to twice that elsewhere.'
+const cost = (freeType: string | undefined): string =>
+  `${freeType ? `On the Free plan, it uses ${freeType} and costs about 0.35 USD in credits` : 'It costs about 0.25 USD'} per hour or partial hour in us-east-1, and up to twice that elsewhere.`
 
 export async function selfTest(cli: Cli, options: SelfTestOptions): Promise<void> {
   const store = await cli.store(options)
@@ -67,7 +68,7 @@ async function cleanUp(cli: Cli, options: SelfTestOptions, sandbox: Sandbox, com
 }
 
 function announcement(
-  { sandbox, declaration: { cluster }, steps }: SelfTest,
+  { sandbox, declaration: { cluster, groups }, steps }: SelfTest,
   cleanUpCommand: string,
 ): string {
   const titles = [
@@ -81,7 +82,7 @@ function announcement(
     '',
     ...titles.map((title, at) => `  ${at + 1}. ${title}`),
     '',
-    `${cost} Allow an hour.`,
+    `${cost(groups[0]?.spec.machineType)} Allow an hour.`,
     'If it is killed, or your credentials expire before it finishes, charges continue until you run',
     `\`${cleanUpCommand}\`.`,
     '',

@@ -7,6 +7,7 @@ import { InvalidInputError } from '../../base/errors.ts'
 import { type AwsApi, awsApi, filters } from '../../clouds/aws/api.ts'
 import { bucketFiles } from '../../clouds/aws/bucket.ts'
 import { defaultMachineType } from '../../clouds/aws/defaults.ts'
+import { isOnFreePlan } from '../../clouds/aws/preflight/account.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { regionOf } from '../../spec/aws-zones.ts'
 import { declarationFromFlags } from '../../spec/flags.ts'
@@ -20,6 +21,7 @@ import type { StateStore } from '../../state/store/store.ts'
 /** The self-test's prefix and lock name. It cannot collide, because cluster names have no underscores. */
 export const reservedName = 'self_test'
 const answerTimeoutMs = 30_000
+const memoryMib = { least: 2048, wanted: 4096 }
 
 /** Where a self-test runs. */
 export interface Sandbox {
@@ -72,26 +74,52 @@ export const operationAt = (
   kubeconfig: { files: [] },
 })
 
-/** One master and one worker with all defaults, under a new name. */
+/** One master and one worker with all defaults that the account allows, under a new name. */
 export async function smallestCluster({ api }: Sandbox, givenZone: string | undefined): Promise<Declaration> {
-  const zones = await usableZones(api)
+  // The cluster's preflight checks warn if the account plan cannot be read.
+  const freeType = (await isOnFreePlan(api).catch(() => false)) ? await freeMachineType(api) : undefined
+  const type = freeType ?? defaultMachineType
+  const zones = await usableZones(api, type)
   const zone = givenZone ?? zones[0]
   if (zone === undefined || !zones.includes(zone)) {
     throw new InvalidInputError(
-      `The bucket's region ${api.region} has no zone ${givenZone ? `${givenZone} ` : ''}with machines of type ${defaultMachineType}`,
+      `The bucket's region ${api.region} has no zone ${givenZone ? `${givenZone} ` : ''}with machines of type ${type}`,
       [],
       zones.length > 0 ? `Use one of ${zones.join(', ')}.` : 'Use a bucket in another region.',
     )
   }
   const name = `self-test-${randomBytes(3).toString('hex')}`
-  const { declaration, errors } = declarationFromFlags({ name, cloud: 'aws', zones: zone, nodeCount: 1 })
+  const { declaration, errors } = declarationFromFlags({
+    name,
+    cloud: 'aws',
+    zones: zone,
+    nodeCount: 1,
+    masterSize: freeType,
+    nodeSize: freeType,
+  })
   if (declaration) return declaration
   throw new InvalidInputError("The self-test's cluster spec is invalid", errors, 'Nothing was changed.')
 }
 
+/** The Free plan's smallest x86 type with as much memory as the default one, or else its largest. Regions differ. */
+async function freeMachineType(api: AwsApi): Promise<string> {
+  const wanted = filters({ 'free-tier-eligible': 'true', 'processor-info.supported-architecture': 'x86_64' })
+  const types = (await api.all('ec2', 'DescribeInstanceTypes', 'instanceTypeSet/item', wanted))
+    .map((one) => ({ name: textAt(one, 'instanceType'), mib: Number(textAt(one, 'memoryInfo/sizeInMiB')) }))
+    .filter(({ mib }) => mib >= memoryMib.least)
+    .sort((one, other) => one.mib - other.mib)
+  const type = types.find(({ mib }) => mib >= memoryMib.wanted) ?? types.at(-1)
+  if (type) return type.name
+  throw new InvalidInputError(
+    `The Free plan allows no instance type in ${api.region} with enough memory for a master`,
+    [],
+    'Use a bucket in another region, or upgrade the account plan.',
+  )
+}
+
 /** Local Zones are skipped, because most of them have no NAT gateways. */
-async function usableZones(api: AwsApi): Promise<string[]> {
-  const wanted = { LocationType: 'availability-zone', ...filters({ 'instance-type': defaultMachineType }) }
+async function usableZones(api: AwsApi, type: string): Promise<string[]> {
+  const wanted = { LocationType: 'availability-zone', ...filters({ 'instance-type': type }) }
   const all = await api.all('ec2', 'DescribeInstanceTypeOfferings', 'instanceTypeOfferingSet/item', wanted)
   return all
     .map((one) => textAt(one, 'location'))

@@ -64,7 +64,7 @@ describe.skipIf(why)(`aws self-test${why ? ` (${why})` : ''}`, () => {
   })
   afterEach(() => {
     account.front.fault = undefined
-    account.front.limits.vcpus = 64
+    account.front.limits = { plan: 'PAID', vcpus: 64 }
     expect(account.front.denied).toEqual([])
   })
   afterAll(async () => {
@@ -88,7 +88,7 @@ describe.skipIf(why)(`aws self-test${why ? ` (${why})` : ''}`, () => {
 
     expect(refused.err).toMatch(/USD/)
     expect([refused, ...others].map(({ code }) => code)).toEqual(Array(6).fill(2))
-    expect(account.front.calls.filter(({ action }) => !/^(GET |Describe)/.test(action))).toEqual([])
+    expect(account.front.calls.filter(({ action }) => !/^(GET |Get|Describe)/.test(action))).toEqual([])
     expect(cli.snapshot()).toEqual(before)
   })
 
@@ -103,6 +103,19 @@ describe.skipIf(why)(`aws self-test${why ? ` (${why})` : ''}`, () => {
     expect(steps[0]).toMatchObject({ result: 'failed', error: expect.stringContaining('vCPUs') })
     expect(new Set(steps.slice(1).map((step) => step.result))).toEqual(new Set(['skipped']))
     expect(await objects()).toEqual(others.toSorted())
+  })
+
+  test('on the Free plan, it uses a type that the plan allows', async () => {
+    await addPrograms()
+    // The quota is checked together with the plan, and ends the run early.
+    account.front.limits = { plan: 'FREE', vcpus: 1 }
+
+    const { err } = await run('--yes --file free.json')
+
+    const { error } = reportIn('free.json').steps[0] ?? {}
+    expect(err).toContain('c7i-flex.large')
+    expect(error).toContain('vCPUs')
+    expect(error).not.toContain('Free plan')
   })
 
   test('a run that is stopped has not passed', async () => {

@@ -134,11 +134,14 @@ async function addressProblems(api: AwsApi, more: number): Promise<Problem[]> {
   ]
 }
 
+/** @throws AwsRefusedError, also if the account is too old to have a plan. */
+export const isOnFreePlan = async (api: AwsApi): Promise<boolean> =>
+  partitionOf(api.region) === 'aws' &&
+  (await api.json('freetier', 'GetAccountPlanState', {})).accountPlanType === 'FREE'
+
 async function planProblems(api: AwsApi, types: ReadonlyMap<string, TypeFacts>): Promise<Problem[]> {
   const costly = [...types].filter(([, { isFree }]) => !isFree).map(([type]) => type)
-  if (costly.length === 0 || partitionOf(api.region) !== 'aws') return []
-  const { accountPlanType } = await api.json('freetier', 'GetAccountPlanState', {})
-  if (accountPlanType !== 'FREE') return []
+  if (costly.length === 0 || !(await isOnFreePlan(api))) return []
   const remedy =
     'Upgrade it with `aws freetier upgrade-account-plan --account-plan-type PAID`, or use a type that `aws ec2 describe-instance-types --filters Name=free-tier-eligible,Values=true` lists.'
   return [
