@@ -11,7 +11,7 @@ interface Area {
 
 const listed: Record<string, Area> = {
   'aws-account': { folders: ['aws-docs', 'aws-self-test'] },
-  'aws-master': { folders: ['aws-lost-zone'] },
+  'aws-master': { folders: ['aws-lost-zone', 'aws-worker-zones'] },
   changes: { also: ['01-upgrade'] },
   commands: { folders: ['watching'], also: ['02-verbs', '04-addons', 'haproxy'] },
   computers: { folders: ['assets'] },

@@ -4,6 +4,7 @@ import type { Report } from '../base/events.ts'
 import type { Host } from '../base/exec/host.ts'
 import type { Home } from '../base/system/home.ts'
 import type { EndpointTarget, Inventory } from '../core/inventory.ts'
+import type { ZonalClaim } from '../core/plan/zones.ts'
 import type { CloudStep, DrainSettings, PlanStep } from '../core/steps.ts'
 import type { Declaration } from '../spec/types.ts'
 import type { HostRoute } from '../spec/validate-ranges.ts'
@@ -84,6 +85,13 @@ export interface InstanceGroups extends Provisioner {
 
 export const hasGroups = (cloud: Cloud): cloud is Cloud & InstanceGroups => 'planDeletion' in cloud
 
+export interface PlacedWorkers {
+  steps: readonly PlanStep[]
+  problems: Problem[]
+  /** Warnings about volumes that the steps leave without a worker. */
+  losses: Problem[]
+}
+
 /** Plans and applies changes to a cluster's machines. */
 export interface Provisioner {
   /** Problems that would keep this cluster from working here. Changes nothing. */
@@ -98,6 +106,11 @@ export interface Provisioner {
     declaration: Declaration,
     renewed?: readonly string[],
   ): Promise<readonly PlanStep[]>
+  /** Chooses the zones of the workers that the steps from `plan` start. Undefined if volumes attach in any zone. */
+  placeWorkers?(
+    steps: readonly PlanStep[],
+    facts: { declaration: Declaration; inventory: Inventory; claims: readonly ZonalClaim[] },
+  ): Promise<PlacedWorkers>
   /** The agent that a new machine gets. */
   agentSha256(): Promise<string>
   /** Runs one step. Does nothing if the step is already done. */

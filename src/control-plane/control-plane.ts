@@ -71,6 +71,8 @@ export interface MachinePlan {
   isCreated: boolean
   /** The machines that the steps terminate. */
   terminated?: readonly Machine[]
+  /** Warnings about volumes that the steps leave without a worker. */
+  losses?: readonly Problem[]
   /** Observed only if the steps terminate machines. */
   health?: Health
 }

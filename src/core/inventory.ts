@@ -31,6 +31,8 @@ export interface StoredClaim {
   id: string
   namespace: string
   name: string
+  /** Set if it attaches only to machines in this zone. */
+  zone?: string
 }
 
 export interface ObservedGroup {
@@ -40,6 +42,8 @@ export interface ObservedGroup {
   size: number
   /** The settings for its next machine, if the cloud knows them. */
   userData?: UserData
+  /** Whether the cloud terminates workers to even out zones. If it can, `zones` has only those that are enabled now. */
+  rebalances?: boolean
   /** Why it has fewer machines than it should, if the cloud reports that. */
   trouble?: string
 }

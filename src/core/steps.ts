@@ -24,6 +24,16 @@ export interface StepDescription {
   groups?: readonly ObservedGroup[]
   /** It changes only how operators reach machines, so it runs before steps that need the API. */
   isAccessOnly?: true
+  /** For a step that may start workers, on a cloud whose volumes are zonal. */
+  spread?: ZoneSpread
+}
+
+/** Where a group's workers run after a plan. */
+export interface ZoneSpread {
+  /** One entry per worker. New ones are listed in launch order. */
+  zones: readonly string[]
+  /** The workers that the plan terminates. */
+  leaving: readonly string[]
 }
 
 /** A cloud adds its own steps to this interface, from its directory. */

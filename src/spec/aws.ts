@@ -13,6 +13,10 @@ export const largestSize = (
   { size, maxSize = 0 }: InstanceGroupSpec['spec'],
 ): number => (spec.cloud === 'aws' ? Math.max(size, maxSize) : size)
 
+/** Whether Holdfast sets a group's size, rather than an autoscaler or a CDK app. */
+export const hasFixedSize = ({ spec }: ClusterSpec, { maxSize }: InstanceGroupSpec['spec']): boolean =>
+  spec.cloud !== 'aws' || (!spec.aws?.stack && !maxSize)
+
 /** The DNS record that the cluster requests in `dnsZone`, if any. */
 export const wantedRecord = ({ metadata, spec }: ClusterSpec): string | undefined =>
   spec.dnsZone === undefined || spec.aws?.dns === 'none'

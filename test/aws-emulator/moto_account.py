@@ -18,6 +18,7 @@ from moto.iam import models as iam_models
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication
 from moto.route53.models import route53_backends
 from moto.s3.models import FakeDeleteMarker, S3Backend, s3_backends
+from moto_scaling import scaling
 from moto_stacks import publish_debian
 from werkzeug.wrappers import Request, Response
 
@@ -164,7 +165,8 @@ dispatch = DomainDispatcherApplication.__call__
 
 
 def dispatch_or_answer(self, environ, start_response):
-    action = {"/bed/facts": facts, "/bed/backups": add_backups, "/bed/debian": publish_debian}.get(environ.get("PATH_INFO"))
+    actions = {"/bed/facts": facts, "/bed/backups": add_backups, "/bed/debian": publish_debian, "/bed/scaling": scaling}
+    action = actions.get(environ.get("PATH_INFO"))
     if not action:
         return dispatch(self, environ, start_response)
     answer = json.dumps(action(**json.loads(Request(environ).data)), default=lambda time: f"{time.isoformat()}Z")

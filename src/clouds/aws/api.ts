@@ -36,6 +36,7 @@ export const operatorCalls = {
   autoscaling: [
     'DescribeAutoScalingGroups',
     'DescribeScalingActivities',
+    'SuspendProcesses',
     'TerminateInstanceInAutoScalingGroup',
     'UpdateAutoScalingGroup',
   ],

@@ -1,4 +1,4 @@
-import { textAt, type Xml } from '../../base/aws/xml.ts'
+import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
 import type { EndpointTarget, Inventory } from '../../core/inventory.ts'
 import { type AwsApi, AwsRefusedError, classic, numbered, tagsOf } from './api.ts'
 import { isCreatedByKubernetes, isOwnedBy, type Owner, tags } from './tags.ts'
@@ -14,6 +14,8 @@ interface Balancer {
   /** Lowercased. AWS preserves uppercase letters, which kubeadm rejects and URLs normalize. */
   address: string
   tags: Record<string, string>
+  /** Subnet IDs by zone. */
+  subnets: ReadonlyMap<string, string>
   /** `NAMESPACE/NAME` of the Service that it was created for. */
   service?: string
 }
@@ -58,7 +60,9 @@ export async function balancersOf(api: AwsApi, owner: Owner, ownVpc?: string): P
           generation.version,
         )
       return (await withTags(api, generation, list)).flatMap(({ id, xml, tags: given }): Balancer[] => {
-        const balancer = { id, address: textAt(xml, 'DNSName').toLowerCase(), tags: given }
+        const zones = elementsAt(xml, 'AvailabilityZones/member')
+        const subnets = new Map(zones.map((one) => [textAt(one, 'ZoneName'), textAt(one, 'SubnetId')]))
+        const balancer = { id, subnets, address: textAt(xml, 'DNSName').toLowerCase(), tags: given }
         if (isOwnedBy(owner, given)) return [balancer]
         const service = given[serviceTag]
         return service && isCreatedByKubernetes(owner, given, textAt(xml, generation.vpc) === ownVpc)
@@ -69,6 +73,10 @@ export async function balancersOf(api: AwsApi, owner: Owner, ownVpc?: string): P
   )
   return found.flat()
 }
+
+/** The machines' subnet in each zone. The internal load balancer uses the same ones, whoever created the VPC. */
+export const machineSubnets = async (api: AwsApi, owner: Owner): Promise<Balancer['subnets']> =>
+  (await balancersOf(api, owner)).find((one) => one.tags[tags.endpoint] === 'internal')?.subnets ?? new Map()
 
 /** The target groups that Kubernetes created. They outlive their load balancer. */
 export async function targetGroupsOfServices(

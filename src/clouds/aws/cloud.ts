@@ -7,6 +7,7 @@ import { exitCodes } from '../../base/error-codes.ts'
 import { blocker, HoldfastError, type Problem, warning } from '../../base/errors.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { Inventory } from '../../core/inventory.ts'
+import type { ZoneSpread } from '../../core/steps.ts'
 import { regionIn } from '../../spec/aws-zones.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { backupBucket } from '../../state/backups/bucket.ts'
@@ -17,7 +18,7 @@ import type { Cloud, InstanceGroups, OpenCloud, Provisioner } from '../cloud.ts'
 import { agentBundle, remoteSoftware } from '../software.ts'
 import { type AwsApi, awsApi, numbered } from './api.ts'
 import { type MachineArtifacts, missingUploads } from './artifacts.ts'
-import { deleteBalancer, drainTarget, targetsOf } from './balancers.ts'
+import { deleteBalancer, drainTarget, machineSubnets, targetsOf } from './balancers.ts'
 import { bucketFiles } from './bucket.ts'
 import { clusterProxy } from './cluster-proxy.ts'
 import { findConnectEndpoint } from './connect-endpoint.ts'
@@ -33,6 +34,7 @@ import {
 import { resizeGroup, terminateInGroup, untilTerminated } from './groups.ts'
 import { disassociateZones } from './hosted-zone.ts'
 import { consoleOf, machineAccess, terminate } from './instances.ts'
+import { type LaunchZones, openLaunchZones } from './launch-zones.ts'
 import { deleteLeftoversOfServices, untilFree } from './leftovers.ts'
 import { observeCluster } from './observe.ts'
 import { missingPackages } from './packages.ts'
@@ -40,6 +42,7 @@ import type { StorePlace } from './stack/roles.ts'
 import { deleteStack, type StackWork, stackStatus } from './stack-api.ts'
 import { foldDeletion, foldSteps } from './steps.ts'
 import { type Owner, ownerOf } from './tags.ts'
+import { placeWorkers } from './worker-zones.ts'
 
 interface AwsCloudOptions {
   home: Pick<Home, 'dir'>
@@ -137,6 +140,21 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
     return inventory
   }
 
+  let zoneChanges: Promise<unknown> = Promise.resolve()
+  /** One at a time, because parallel steps would overwrite each other's subnets. Undefined unless it is a worker group. */
+  async function inZones<T>(
+    { api, declaration }: Deployment,
+    name: string | undefined,
+    spread: ZoneSpread | undefined,
+    action: (zones: LaunchZones) => Promise<T>,
+  ): Promise<T | undefined> {
+    const group = declaration.groups.find(({ metadata }) => metadata.name === name)
+    if (group?.spec.role !== 'node') return undefined
+    const result = zoneChanges.then(() => openLaunchZones(api, declaration, group, spread)).then(action)
+    zoneChanges = result.catch(() => {})
+    return result
+  }
+
   const host: Cloud['host'] = async (machineId) => access(homeOf(machineId).region, machineId)
   const backups = store
     ? backupBucket({ ...store, credentials, endpoint, region: options.region }, options.home.dir)
@@ -166,6 +184,12 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
       const changes = declaration.cluster.spec.aws?.stack ? [] : undefined
       return [uploadStep(), ...foldSteps(declaration, steps, apiOf(declaration).region, changes)]
     },
+    async placeWorkers(steps, facts) {
+      const { declaration, inventory } = facts
+      const subnets =
+        inventory.endpoint && (await machineSubnets(apiOf(declaration), ownerOf(declaration.cluster)))
+      return placeWorkers(steps, { ...facts, deployedZones: [...(subnets?.keys() ?? [])] })
+    },
     async planDeletion(cluster, steps) {
       if (!store) return []
       const { api, declaration, owner } = await known(cluster)
@@ -185,7 +209,13 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
         case 'publish-keys':
           return publishKeys(deployment)
         case 'apply-stack':
-          return deploy(deployment, step, work)
+          await deploy(deployment, step, work)
+          // Any deployment may have restored the template's subnets.
+          for (const { name } of step.isAccessOnly ? (await observe(cluster)).groups : step.groups)
+            await inZones(deployment, name, undefined, ({ reset }) => reset())
+          return
+        case 'set-zones':
+          return inZones(deployment, step.group, step.spread, ({ reset }) => reset())
         case 'drain-endpoint':
           return drainTarget(api, owner, step.machine)
         case 'delete-load-balancer':
@@ -199,14 +229,17 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
         case 'delete-claim':
           return deleteVolume(api, step.claim)
         case 'set-group':
+          await inZones(deployment, step.group.name, step.spread, ({ grow }) => grow(step.group.size))
           return resizeGroup(api, owner, step.group)
         case 'terminate-machine': {
-          const isInGroup = await terminateInGroup(api, declaration, step.machine, step.shrink === true)
+          const { machine, spread, shrink = false } = step
+          const { group, role } = inventories.get(cluster)?.machines.find(({ id }) => id === machine) ?? {}
+          const isInGroup =
+            (spread &&
+              (await inZones(deployment, group, spread, (zones) => zones.terminate(machine, shrink)))) ??
+            (await terminateInGroup(api, declaration, machine, shrink))
           // The group would wait while a worker's agent drains it.
-          const isWorker = inventories
-            .get(cluster)
-            ?.machines.some(({ id, role }) => id === step.machine && role === 'node')
-          if (!isInGroup || (drain?.cloudOnly && isWorker)) await terminate(api, step.machine)
+          if (!isInGroup || (drain?.cloudOnly && role === 'node')) await terminate(api, machine)
           return untilTerminated(api, step.machine, onProgress)
         }
         default:

@@ -1,15 +1,17 @@
+import { textAt } from '../../base/aws/xml.ts'
 import { blocker, hasCode, type Problem } from '../../base/errors.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { PlanStep } from '../../core/steps.ts'
+import { hasFixedSize } from '../../spec/aws.ts'
 import { discoveryOf, tokenIssuerOf } from '../../spec/service-accounts.ts'
 import type { Declaration } from '../../spec/types.ts'
-import type { AwsApi } from './api.ts'
+import { type AwsApi, tagsOf } from './api.ts'
 import { type MachineArtifacts, missingUploads } from './artifacts.ts'
 import type { BucketFiles } from './bucket.ts'
 import { changesBetween } from './changes.ts'
 import { deployedWithImages, wantedImages } from './deployed-images.ts'
 import { type DiscoveryAccess, discoveryProblems, isPublished, publish } from './discovery.ts'
-import { checkSurge } from './groups.ts'
+import { checkSurge, scalingGroups } from './groups.ts'
 import { associateZone } from './hosted-zone.ts'
 import { namesHostedZone } from './legacy.ts'
 import { createLinkedRoles, missingLinkedRoles } from './linked-roles.ts'
@@ -173,9 +175,27 @@ export async function deploy(deployment: Deployment, step: StackStep, work: Stac
   })
   const found = await lookUp(api, declaration, before, images)
   const after = await synthesize(deployment, before, found)
+  await keepWorkers(deployment, after)
   for (const template of step.isAccessOnly ? accessTemplates(before ?? after, after) : [after])
     await deployStack(api, owner, await files.uploadTemplate(owner.cluster, JSON.stringify(template)), work)
   await associateZone(api, declaration.cluster, found.zone)
+}
+
+/** Raises the maximum size of groups that still have surplus workers. Otherwise AWS would choose some to terminate. */
+async function keepWorkers(
+  { api, declaration: { cluster, groups } }: Deployment,
+  template: Template,
+): Promise<void> {
+  const running = await scalingGroups(api, ownerOf(cluster))
+  for (const [, { Properties = {} }] of resourcesOfType(template, 'AutoScaling::AutoScalingGroup')) {
+    const name = (Properties['Tags'] as { Key: string; Value: string }[]).find(
+      ({ Key }) => Key === tags.group,
+    )?.Value
+    const spec = groups.find(({ metadata }) => metadata.name === name)?.spec
+    const group = running.find((one) => tagsOf(one)[tags.group] === name)
+    if (group && spec?.role === 'node' && hasFixedSize(cluster, spec))
+      Properties['MaxSize'] = String(Math.max(spec.size, Number(textAt(group, 'DesiredCapacity'))))
+  }
 }
 
 async function synthesize(

@@ -19,6 +19,23 @@ export async function scalingGroups(api: AwsApi, owner: Owner): Promise<Xml[]> {
   return all.filter((group) => isOwnedBy(owner, tagsOf(group)))
 }
 
+/** @throws HoldfastError `group-not-found` */
+export async function findScalingGroup(api: AwsApi, owner: Owner, group: string): Promise<Xml> {
+  const found = (await scalingGroups(api, owner)).find((one) => tagsOf(one)[tags.group] === group)
+  if (found) return found
+  throw new HoldfastError('group-not-found', `Auto scaling group for ${group} not found`, {
+    exitCode: exitCodes.failed,
+  })
+}
+
+export const zonesOfGroup = (group: Xml): string[] =>
+  elementsAt(group, 'AvailabilityZones/member')
+    .map(({ text }) => text)
+    .sort()
+
+export const rebalances = (group: Xml): boolean =>
+  !elementsAt(group, 'SuspendedProcesses/member/ProcessName').some(({ text }) => text === 'AZRebalance')
+
 /** The launch template for a group's next machine. A mixed instances policy nests it differently. */
 export function launchTemplateOf(group: Xml): { id: string; version: string } {
   const [template = group] = [
@@ -28,23 +45,17 @@ export function launchTemplateOf(group: Xml): { id: string; version: string } {
   return { id: textAt(template, 'LaunchTemplateId'), version: textAt(template, 'Version') }
 }
 
-const startWithinMs = 5 * 60_000
 const terminateWithinMs = 10 * 60_000
 const pollIntervalMs = 2_000
+const starting = { timeoutMs: 5 * 60_000, everyMs: pollIntervalMs }
 
-/** Resizes a group and waits for its machines to start. The next deployment that changes the group resets the size. */
+/** Resizes a group and waits for its machines to start. */
 export async function resizeGroup(
   api: AwsApi,
   owner: Owner,
   { name: group, size }: ObservedGroup,
 ): Promise<void> {
-  const find = async () => {
-    const found = (await scalingGroups(api, owner)).find((one) => tagsOf(one)[tags.group] === group)
-    if (found) return found
-    throw new HoldfastError('group-not-found', `Auto scaling group for ${group} not found`, {
-      exitCode: exitCodes.failed,
-    })
-  }
+  const find = () => findScalingGroup(api, owner, group)
   const AutoScalingGroupName = textAt(await find(), 'AutoScalingGroupName')
   const sizes = { MinSize: String(size), MaxSize: String(size) }
   await api.call('autoscaling', 'UpdateAutoScalingGroup', { AutoScalingGroupName, ...sizes })
@@ -52,8 +63,7 @@ export async function resizeGroup(
     elementsAt(await retryOnOutage(find), 'Instances/member').filter(
       (one) => textAt(one, 'LifecycleState') === 'InService',
     )
-  const wait = { timeoutMs: startWithinMs, everyMs: pollIntervalMs }
-  if (await until(async () => (await running()).length >= size, wait)) return
+  if (await until(async () => (await running()).length >= size, starting)) return
   throw new HoldfastError('aws-refused', `Timed out waiting for ${size} machines in group ${group}`, {
     remedy: `\`holdfast get machines ${owner.cluster}\` shows the reason.`,
   })

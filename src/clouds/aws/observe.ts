@@ -4,7 +4,7 @@ import type { UserData } from '../../core/user-data.ts'
 import type { ClusterSpec, Role } from '../../spec/types.ts'
 import { type AwsApi, describeInstances, filters, machineOf, tagsOf, volumeOf } from './api.ts'
 import { balancersOf, endpointAmong } from './balancers.ts'
-import { launchTemplateOf, scalingGroups } from './groups.ts'
+import { launchTemplateOf, rebalances, scalingGroups, zonesOfGroup } from './groups.ts'
 import { isCreatedByKubernetes, isOwnedBy, kubernetesClusterTag, type Owner, ownerOf, tags } from './tags.ts'
 import { readUserData } from './user-data.ts'
 
@@ -13,6 +13,8 @@ const claimTags = {
   namespace: 'kubernetes.io/created-for/pvc/namespace',
   name: 'kubernetes.io/created-for/pvc/name',
 }
+
+const autoscalerTag = 'k8s.io/cluster-autoscaler/enabled'
 
 /** A cluster's resources in EC2 and related services, found by their tags. */
 export async function observeCluster(api: AwsApi, cluster: ClusterSpec): Promise<Inventory> {
@@ -102,7 +104,8 @@ async function groupsOf(
       .filter((one) => tagsOf(one)[tags.group] !== undefined)
       .map(async (one): Promise<ObservedGroup> => {
         const given = tagsOf(one)
-        const size = Number(textAt(one, 'MinSize'))
+        // An interrupted command may have lowered the minimum without removing a machine.
+        const size = Number(textAt(one, given[autoscalerTag] ? 'MinSize' : 'DesiredCapacity'))
         const machines = elementsAt(one, 'Instances/member')
         const [versions, trouble] = await Promise.all([
           launchesByVersion(api, launchTemplateOf(one).id),
@@ -119,9 +122,8 @@ async function groupsOf(
         return {
           name: given[tags.group] ?? '',
           role: given[tags.role] as Role,
-          zones: elementsAt(one, 'AvailabilityZones/member')
-            .map(({ text }) => text)
-            .sort(),
+          zones: zonesOfGroup(one),
+          ...(given[tags.role] === 'node' ? { rebalances: rebalances(one) } : {}),
           size,
           ...(next ? { userData: next.userData } : {}),
           ...(trouble ? { trouble } : {}),
@@ -182,7 +184,7 @@ async function claimsOf(api: AwsApi, owner: Owner): Promise<NonNullable<Inventor
     const given = tagsOf(one)
     const [namespace, name] = [given[claimTags.namespace], given[claimTags.name]]
     return namespace && name && isCreatedByKubernetes(owner, given, false)
-      ? [{ id: textAt(one, 'volumeId'), namespace, name }]
+      ? [{ id: textAt(one, 'volumeId'), namespace, name, zone: textAt(one, 'availabilityZone') }]
       : []
   })
 }

@@ -1,6 +1,7 @@
 import { HoldfastError } from '../../base/errors.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { CloudStep, NodeStep, PlanStep } from '../../core/steps.ts'
+import { hasFixedSize } from '../../spec/aws.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 
 declare module '../../core/steps.ts' {
@@ -16,6 +17,8 @@ declare module '../../core/steps.ts' {
       | { action: 'delete-stack' }
       | { action: 'upload-programs' }
       | { action: 'publish-keys' }
+      /** Suspends a worker group's zone rebalancing, and sets the zones in which AWS starts its machines. */
+      | { action: 'set-zones'; group: string }
   }
 }
 
@@ -83,8 +86,7 @@ export function foldSteps(
       size,
     })),
   }
-  // An autoscaler and the CDK set sizes themselves.
-  const own = changes && !cluster.spec.aws?.stack ? groups.filter(({ spec }) => !spec.maxSize) : []
+  const own = changes ? groups.filter(({ spec }) => hasFixedSize(cluster, spec)) : []
   const declared = new Map(own.map(({ metadata, spec }) => [metadata.name, spec.size]))
   /** A rolling update's surge, or one left over from an interrupted update. */
   const isResized = (step: PlanStep): boolean => {
@@ -110,7 +112,14 @@ export function foldSteps(
   // Pods evicted from removed machines may need these nodes.
   const opened = others.filter(({ action }) => action === 'uncordon-node')
   const rest = others.filter((step) => !leaving.includes(step) && !opened.includes(step))
-  return [...opened, ...leaving, ...shrinking, ...(described.length > 0 ? [stack] : []), ...rest]
+  if (described.length === 0) return [...opened, ...leaving, ...shrinking, ...rest]
+  // See `keepWorkers`.
+  const lowered = observed
+    .filter(({ name, role, size }) => role === 'node' && size > (declared.get(name) ?? size))
+    .filter(({ name }) => !shrinking.some((step) => step.action === 'set-group' && step.group.name === name))
+    .map(({ name }) => `lower the maximum size of group ${name}`)
+  const last = { ...stack, where: `group sizes in ${stack.where}`, changes: lowered }
+  return [...opened, ...leaving, ...shrinking, stack, ...rest, ...(lowered.length > 0 ? [last] : [])]
 }
 
 /** Without a surge, each replacement starts only after the old machine has terminated. */

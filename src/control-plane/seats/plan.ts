@@ -6,12 +6,14 @@ import { volumeProblems } from '../../core/plan/recorded-volumes.ts'
 import { terminatedBy } from '../../core/plan/revert.ts'
 import { healthProblems } from '../../core/plan/roll.ts'
 import { planSteps } from '../../core/plan/rolling-update.ts'
+import { type ZonalClaim, zonalClaimsOf } from '../../core/plan/zones.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { readSeatRecords } from '../../state/store/etcd-records.ts'
 import type { MachinePlan, PlanRequest } from '../control-plane.ts'
 import { openCheckContext, type SeatCluster } from './checks/checks.ts'
 import { observeHealth } from './checks/health.ts'
 import { cordonedNodes } from './checks/unfinished.ts'
+import { boundZonalClaims } from './checks/volume-zones.ts'
 
 /** Plans instance groups, volumes and replacements, and lets the cloud adapt the steps. */
 export async function planSeats(
@@ -30,19 +32,30 @@ export async function planSeats(
   // Health checks are slow, and only decide the order of terminations. A draft shows whether there are any.
   const draft = planSteps(declaration, inventory, { agentSha256, seats }, replace)
   const isRunning = seats.length > 0 && machines.some(({ role }) => role === 'master')
-  const { cordoned, health } =
-    (isRunning &&
-      !errorsOnly &&
-      (await observeNodes(at, terminatedBy(draft, inventory).length > 0).catch(rethrowTooNew))) ||
-    {}
-  const facts = { agentSha256, seats, cordoned, broken: brokenMachines(health) }
+  const {
+    cordoned,
+    health,
+    claims = zonalClaimsOf(inventory),
+  } = (isRunning &&
+    !errorsOnly &&
+    (await observeNodes(at, terminatedBy(draft, inventory).length > 0).catch(rethrowTooNew))) ||
+  {}
+  const facts = {
+    agentSha256,
+    seats,
+    cordoned,
+    broken: brokenMachines(health),
+    ...(cloud.placeWorkers && { claims }),
+  }
   const general = planSteps(declaration, inventory, facts, replace)
   const renewed =
     replace?.force && !replace.machines
       ? (replace.groups ?? declaration.groups.map(({ metadata }) => metadata.name))
       : []
-  const steps = await cloud.plan(cluster, general, declaration, renewed)
-  const ended = terminatedBy(general, inventory)
+  const adapted = await cloud.plan(cluster, general, declaration, renewed)
+  const placed = await cloud.placeWorkers?.(adapted, { declaration, inventory, claims })
+  const steps = placed?.steps ?? adapted
+  const ended = terminatedBy([...general, ...steps], inventory)
   return {
     inventory,
     steps,
@@ -51,10 +64,12 @@ export async function planSeats(
       ...legacyProblems(declaration, inventory, steps),
       ...volumeProblems(seats, volumes),
       ...preflight,
+      ...(placed?.problems ?? []),
       ...healthProblems(steps, health),
     ],
     isCreated: machines.length + volumes.length > 0,
     terminated: machines.filter(({ id }) => ended.includes(id)),
+    losses: placed?.losses,
     health,
   }
 }
@@ -63,11 +78,15 @@ export async function planSeats(
 async function observeNodes(
   at: SeatCluster,
   withHealth: boolean,
-): Promise<{ cordoned: string[]; health?: Health }> {
+): Promise<{ cordoned: string[]; health?: Health; claims?: ZonalClaim[] }> {
   const context = await openCheckContext(at)
   try {
     const health = withHealth ? await observeHealth(context) : undefined
-    return { health, cordoned: await cordonedNodes(context).catch(() => []) }
+    const [cordoned, claims] = await Promise.all([
+      cordonedNodes(context).catch(() => []),
+      at.cloud.placeWorkers && boundZonalClaims(context).catch(() => undefined),
+    ])
+    return { health, cordoned, claims }
   } finally {
     context.close()
   }

@@ -165,7 +165,8 @@ function changeReason(
     const stopped = role === 'master' && size === 0 ? ': the master stops, but keeps its volumes' : ''
     reasons.push(`${direction} from ${observed.size} to ${counted(size, 'machine')}${stopped}`)
   }
-  if (!sameZones(observed.zones, zones)) reasons.push(`zones change to ${andList(zones)}`)
+  const usesFewer = observed.rebalances !== undefined && observed.zones.every((zone) => zones.includes(zone))
+  if (!usesFewer && !sameZones(observed.zones, zones)) reasons.push(`zones change to ${andList(zones)}`)
   const changed = observed.userData ? differences(observed.userData, userData) : []
   if (changed.length > 0) reasons.push(`new machines get ${changed.join(', ')}`)
   return reasons.length > 0 ? reasons.join('; ') : undefined

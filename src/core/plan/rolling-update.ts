@@ -1,3 +1,4 @@
+import { hasFixedSize } from '../../spec/aws.ts'
 import { inSeatOrder } from '../../spec/master-groups.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
@@ -7,6 +8,7 @@ import { type ApplyFacts, heldVersion, planApply, setGroup } from './create.ts'
 import { outdatedMachines, userDataFor } from './machine-settings.ts'
 import { planRemovals } from './remove-masters.ts'
 import { halfRemoved, planUncordon, terminatedBy } from './revert.ts'
+import { countIn, type ZonalClaim } from './zones.ts'
 
 /** Which machines to replace; all outdated ones when nothing is set. */
 export interface Replacements {
@@ -21,6 +23,8 @@ export interface RunningFacts extends ApplyFacts {
   broken?: readonly string[]
   /** Nodes that Holdfast has cordoned. */
   cordoned?: readonly string[]
+  /** Set on a cloud whose volumes are zonal. */
+  claims?: readonly ZonalClaim[]
 }
 
 /**
@@ -62,7 +66,7 @@ export function planSteps(
     ...masters.filter((one) => !isBroken(one)).map(replaceStep),
     ...(mayGoEarly ? [] : brokenWorkers),
     ...workers.flatMap(({ rest }) => rest),
-  ].map((step) => withSurplus(step, inventory, broken))
+  ].map((step) => withSurplus(step, inventory, facts))
   // The other groups get the new version as soon as no master holds it back.
   const ended = terminatedBy(steps, inventory)
   const staying = { ...inventory, machines: inventory.machines.filter(({ id }) => !ended.includes(id)) }
@@ -77,9 +81,9 @@ export function planSteps(
 }
 
 /** Lists the workers to remove when a group shrinks, unhealthy ones first. */
-function withSurplus(step: PlanStep, { machines }: Inventory, broken: readonly string[]): PlanStep {
+function withSurplus(step: PlanStep, { machines }: Inventory, { broken, claims }: RunningFacts): PlanStep {
   if (step.action !== 'set-group') return step
-  const removes = surplusWorkers(step.group, machines, broken).map(({ id }) => id)
+  const removes = surplusWorkers(step.group, machines, broken, claims).map(({ id }) => id)
   if (removes.length === 0) return step
   return { ...step, reason: `${step.reason}; removes ${andList(removes)}`, removes }
 }
@@ -152,15 +156,29 @@ function rollWorkers(
   declaration: Declaration,
   group: InstanceGroupSpec,
   inventory: Inventory,
-  facts: ApplyFacts,
-  replaced: readonly Replaced[],
+  facts: RunningFacts,
+  selected: readonly Replaced[],
 ): { urgent: PlanStep[]; rest: PlanStep[] } {
-  if (replaced.length === 0) return { urgent: [], rest: [] }
+  if (selected.length === 0) return { urgent: [], rest: [] }
   const { size, rollingUpdate = {} } = group.spec
   const { maxSurge = 1, maxUnavailable = 0 } = rollingUpdate
-  const surge = Math.min(Math.ceil(machinesIn(maxSurge, size)), replaced.length)
-  const batch = Math.max(1, surge + Math.floor(machinesIn(maxUnavailable, size)))
   const observed = inventory.groups.find(({ name }) => name === group.metadata.name)
+  /** A group that also scales down removes some machines first. They need no replacement. */
+  const remainingWith = (surge: number): readonly Replaced[] => {
+    if (!observed || observed.size <= size + surge || !hasFixedSize(declaration.cluster, group.spec))
+      return selected
+    const surplus = surplusWorkers(
+      { ...observed, zones: group.spec.zones, size: size + surge },
+      inventory.machines,
+      facts.broken,
+      facts.claims,
+    )
+    return selected.filter(({ machine }) => !surplus.includes(machine))
+  }
+  let surge = Math.min(Math.ceil(machinesIn(maxSurge, size)), selected.length)
+  while (remainingWith(surge).length < surge) surge--
+  const replaced = remainingWith(surge)
+  const batch = Math.max(1, surge + Math.floor(machinesIn(maxUnavailable, size)))
   const userData = userDataFor(declaration, group, facts.agentSha256)
   const grown = { ...group, spec: { ...group.spec, size: size + surge } }
   const unchanged =
@@ -182,21 +200,39 @@ function rollWorkers(
 /**
  * The machines to remove when a worker group shrinks: first those that are not running, then the `preferred` ones in
  * order, then the newest, because the oldest are known to be stable and do the most work. Pure.
+ * @param claims with these, zones count before age: a zone with volumes keeps its last worker, and the fullest loses one
  */
 export function surplusWorkers(
-  { name, role, size }: Pick<ObservedGroup, 'name' | 'role' | 'size'>,
+  { name, role, size, zones }: Pick<ObservedGroup, 'name' | 'role' | 'size'> & { zones?: readonly string[] },
   machines: readonly Machine[],
   preferred: readonly string[] = [],
+  claims?: readonly ZonalClaim[],
 ): Machine[] {
   const own = machines.filter(({ group }) => group === name)
   if (role === 'master' || own.length <= size) return []
   const runs = ({ state }: Machine): number => Number(state === 'running')
   const rank = ({ id }: Machine): number =>
     preferred.includes(id) ? preferred.indexOf(id) : preferred.length
-  return own
-    .toSorted(
+  const belongs = ({ zone }: Machine): number => Number(!claims || !zones || zones.includes(zone))
+  const others = machines.filter((one) => one.role === 'node' && one.group !== name)
+  const surplus: Machine[] = []
+  while (own.length > size) {
+    const byZone = Map.groupBy(own, ({ zone }) => zone)
+    const peers = ({ zone }: Machine): number => (claims ? (byZone.get(zone)?.length ?? 0) : 0)
+    const served = (one: Machine): number => (peers(one) === 1 ? countIn(claims ?? [], one.zone) : 0)
+    const stranded = (one: Machine): number =>
+      served(one) && (countIn(others, one.zone) > 0 ? 0 : served(one))
+    own.sort(
       (one, other) =>
-        runs(one) - runs(other) || rank(one) - rank(other) || other.bootedAt.localeCompare(one.bootedAt),
+        runs(one) - runs(other) ||
+        rank(one) - rank(other) ||
+        belongs(one) - belongs(other) ||
+        stranded(one) - stranded(other) ||
+        served(one) - served(other) ||
+        peers(other) - peers(one) ||
+        other.bootedAt.localeCompare(one.bootedAt),
     )
-    .slice(0, own.length - size)
+    surplus.push(...own.splice(0, 1))
+  }
+  return surplus
 }

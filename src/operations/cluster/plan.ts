@@ -28,7 +28,7 @@ export interface Plan {
   /** etcd after each step. */
   quorum: readonly QuorumLine[]
   problems: readonly Problem[]
-  /** The data that is deleted with the machines that the plan removes. `problems` has these too. */
+  /** The data that is deleted or stranded when the plan removes machines. `problems` has these too. */
   losses: readonly Problem[]
   /** Machines that will still have old settings after this plan. */
   outdated: readonly OutdatedMachine[]
@@ -95,7 +95,9 @@ export async function planCluster(
   const replaced = new Set(steps.flatMap((step) => ('machine' in step ? [step.machine] : [])))
   const outdated = (await provider.outdated?.(declaration, inventory)) ?? []
   const groups = [...declaration.groups, ...(former ?? stored).groups]
-  const losses = errorsOnly ? [] : await lossWarnings(declared, terminated, groups)
+  const losses = errorsOnly
+    ? []
+    : [...(await lossWarnings(declared, terminated, groups)), ...(machines.losses ?? [])]
   return {
     cluster,
     declared,

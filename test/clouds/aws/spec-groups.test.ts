@@ -6,8 +6,8 @@ const spot = { mixedInstancesPolicy: { onDemandAboveBase: 0 } }
 const oneZone = { zones: ['us-east-1a'] }
 
 test.each([
-  [{ rawDisks: [{ sizeGib: 10 }] }, ['zones']],
-  [{ repair: { replace: false }, ...spot }, ['zones', 'mixedInstancesPolicy']],
+  [{ rawDisks: [{ sizeGib: 10 }] }, []],
+  [{ repair: { replace: false }, ...spot }, ['mixedInstancesPolicy']],
   [{ repair: { replace: false }, ...oneZone }, []],
   [spot, []],
 ])('a warning names the fields that let AWS terminate workers with data: %j', (settings, fields) => {

@@ -270,6 +270,7 @@ describe.skipIf(why)(
 
     soak('a rolling update gives every machine new settings, and a secret from the bucket', async () => {
       const before = ids(aws.machines())
+      const { zone } = cluster.worker()
       writeFileSync(join(cluster.computer, 'secret'), 'rumpelstiltskin')
       const files = [{ path: '/etc/secret', content: { fromFile: 'secret' }, roles: ['node'] }]
       await cluster.declareSpec({
@@ -287,6 +288,7 @@ describe.skipIf(why)(
         Array(4).fill('70'),
       )
       expect(ids(aws.machines()).filter((id) => !before.includes(id))).toHaveLength(4)
+      expect(cluster.worker().zone).toBe(zone)
     })
 
     soak(

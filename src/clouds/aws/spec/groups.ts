@@ -49,20 +49,14 @@ export function machineTypeProblems(groups: readonly InstanceGroupSpec[]): Probl
 /** EC2 Auto Scaling terminates healthy machines without consulting Holdfast. Only the spec can prevent that. Pure. */
 export function terminationWarnings({ metadata, spec }: InstanceGroupSpec, index: number): Problem[] {
   if (!spec.rawDisks?.length && spec.repair?.replace !== false) return []
-  const [path, lost] = [`groups[${index}].spec`, `healthy machines in ${metadata.name}, losing their data,`]
-  const hasSpot = (spec.mixedInstancesPolicy?.onDemandAboveBase ?? 100) < 100
+  if ((spec.mixedInstancesPolicy?.onDemandAboveBase ?? 100) >= 100) return []
   return [
-    spec.role === 'node' && spec.zones.length > 1
-      ? warning(`${path}.zones`, `AWS may terminate ${lost} to rebalance zones`, 'Use one group per zone.')
-      : [],
-    hasSpot
-      ? warning(
-          `${path}.mixedInstancesPolicy`,
-          `AWS may terminate ${lost} if they are spot instances`,
-          'Set onDemandAboveBase to 100.',
-        )
-      : [],
-  ].flat()
+    warning(
+      `groups[${index}].spec.mixedInstancesPolicy`,
+      `AWS may terminate healthy machines in ${metadata.name}, losing their data, if they are spot instances`,
+      'Set onDemandAboveBase to 100.',
+    ),
+  ]
 }
 
 function sizeErrors({ metadata: { name }, spec: { size, maxSize, role } }: InstanceGroupSpec): FieldError[] {

@@ -19,6 +19,7 @@ import { sameData, spaceOnDisks } from './etcd.ts'
 import { clusterChecks } from './list.ts'
 import { mastersReady } from './nodes.ts'
 import { nothingUnfinished } from './unfinished.ts'
+import { volumeZones } from './volume-zones.ts'
 
 /** A cluster whose masters have seats. */
 export interface SeatCluster extends OperatorContext {
@@ -54,6 +55,7 @@ export async function checkSeats(
         sameData,
         spaceOnDisks,
         nothingUnfinished,
+        ...(cloud.placeWorkers ? [volumeZones] : []),
         agentsReport,
         noManifestCopies,
         workloadsRun,

@@ -27,7 +27,18 @@ export const nothingUnfinished: Check = {
           ]
         : [`group ${name} is no longer declared${shown}`]
     })
-    const left = [...(cordoned?.length ? [`Holdfast cordoned ${cordoned.join(', ')}`] : []), ...surplus]
+    const narrowed = inventory.groups.flatMap(({ name, zones, size, rebalances }) => {
+      const declared = groups.find(({ metadata }) => metadata.name === name)?.spec
+      const hasTooFew = declared && zones.length < Math.min(size, declared.size, declared.zones.length)
+      return rebalances === false && hasTooFew
+        ? [`group ${name} starts machines only in ${zones.join(', ')}`]
+        : []
+    })
+    const left = [
+      ...(cordoned?.length ? [`Holdfast cordoned ${cordoned.join(', ')}`] : []),
+      ...surplus,
+      ...narrowed,
+    ]
     if (left.length === 0) return passed(cordoned ? 'none' : 'none in the cloud; the API is unreachable')
     const remedy = `If no command is running, rerun the last one, or run \`holdfast update cluster ${cluster.metadata.name}\``
     return warned(`${left.join('; ')}. ${remedy}`)

@@ -1,0 +1,33 @@
+import { andList } from '../../spec/nearest.ts'
+import type { Inventory, Machine } from '../inventory.ts'
+
+/** A PersistentVolumeClaim whose volume attaches only to machines in one zone. */
+export interface ZonalClaim {
+  /** `NAMESPACE/NAME`. */
+  claim: string
+  zone: string
+}
+
+/** The claims that the cloud knows, for when the API is unreachable. They include released volumes. */
+export const zonalClaimsOf = ({ claims = [] }: Pick<Inventory, 'claims'>): ZonalClaim[] =>
+  claims.flatMap(({ namespace, name, zone }) => (zone ? [{ claim: `${namespace}/${name}`, zone }] : []))
+
+export const countIn = (items: readonly { zone: string }[], zone: string): number =>
+  items.filter((one) => one.zone === zone).length
+
+/** The claims that no pod can use. Without workers, the masters run the applications. */
+export function strandedClaims(
+  claims: readonly ZonalClaim[],
+  machines: readonly Pick<Machine, 'role' | 'zone'>[],
+): ZonalClaim[] {
+  const workers = machines.filter(({ role }) => role === 'node')
+  return claims.filter(({ zone }) => countIn(workers.length > 0 ? workers : machines, zone) === 0)
+}
+
+const maxNamed = 5
+
+/** `shop/data in us-east-1a` */
+export function describeClaims(claims: readonly ZonalClaim[]): string {
+  const named = claims.slice(0, maxNamed).map(({ claim, zone }) => `${claim} in ${zone}`)
+  return andList(claims.length > maxNamed ? [...named, `${claims.length - maxNamed} more`] : named)
+}

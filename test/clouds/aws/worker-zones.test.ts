@@ -1,0 +1,99 @@
+import { expect, test } from 'vitest'
+import { foldSteps } from '../../../src/clouds/aws/steps.ts'
+import { placeWorkers } from '../../../src/clouds/aws/worker-zones.ts'
+import type { CheckContext } from '../../../src/control-plane/checks/context.ts'
+import { volumeZones } from '../../../src/control-plane/seats/checks/volume-zones.ts'
+import type { Inventory } from '../../../src/core/inventory.ts'
+import { terminatedBy } from '../../../src/core/plan/revert.ts'
+import { planSteps } from '../../../src/core/plan/rolling-update.ts'
+import { declarationFromFlags } from '../../../src/spec/flags.ts'
+
+/* One letter is one zone, and a worker's ID is its position. test/soak/aws-worker-zones applies such plans. */
+
+const zonesOf = (letters: string): string[] => [...letters].map((letter) => `us-east-1${letter}`)
+
+const inventoryOf = (workers: string): Inventory => ({
+  groups: [{ name: 'nodes', role: 'node', zones: zonesOf('abc'), size: workers.length, rebalances: true }],
+  machines: zonesOf(workers).map((zone, at) => ({
+    id: `${at}`,
+    group: 'nodes',
+    role: 'node',
+    zone,
+    address: '',
+    state: 'running',
+    bootedAt: `${at}`,
+  })),
+  volumes: [],
+})
+
+function plan({ workers = '', volumes = '', replace = '', zones = 'abc', size = 1 }) {
+  const flags = { name: 'shop', zones: zonesOf(zones), masterCount: 1, nodeCount: size }
+  const declaration = declarationFromFlags(flags).declaration ?? expect.unreachable()
+  const inventory = inventoryOf(workers)
+  const claims = zonesOf(volumes).map((zone) => ({ claim: 'shop/data', zone }))
+  const general = planSteps(
+    declaration,
+    inventory,
+    { agentSha256: '', seats: [], claims },
+    { force: true, machines: [...replace] },
+  )
+  const folded = foldSteps(declaration, general, 'us-east-1', ['a change'], inventory.groups)
+  const { steps, problems, losses } = placeWorkers(folded, {
+    declaration,
+    inventory,
+    claims,
+    deployedZones: zonesOf('abc'),
+  })
+  return {
+    after: steps[0]?.spread?.zones.map((zone) => zone.at(-1)).join(''),
+    terminated: terminatedBy(steps, inventory).join(''),
+    problems: [...problems, ...losses].map(({ severity }) => severity),
+  }
+}
+
+test.each([
+  [{ workers: 'b', replace: '0' }, 'b', '0'],
+  [{ workers: 'cb', size: 2, replace: '01' }, 'cb', '01'],
+  [{ workers: 'cab', size: 3, replace: '012' }, 'cab', '012'],
+  [{ workers: 'aab', size: 3, replace: '0', volumes: 'ab' }, 'abc', '0'],
+  [{ workers: 'b', replace: '0', volumes: 'c' }, 'c', '0'],
+  [{ workers: 'b', replace: '0', volumes: 'ab' }, 'b', '0'],
+  [{ workers: 'abc', volumes: 'c' }, 'c', '10'],
+  [{ workers: 'abc', volumes: 'c', replace: '012' }, 'c', '102'],
+  [{ workers: 'aabc', size: 3 }, 'abc', '1'],
+  [{ workers: 'abc', size: 2, zones: 'bc' }, 'bc', '0'],
+  [{ workers: 'a', zones: 'bc' }, 'b', '0'],
+])('%j ends with workers in %s', (given, after, terminated) => {
+  expect(plan(given)).toEqual({ after, terminated, problems: [] })
+})
+
+test.each([
+  ['warning', { workers: 'ab', volumes: 'ab' }],
+  ['warning', { workers: 'aab', size: 3 }],
+  ['error', { workers: 'ab', volumes: 'a', replace: '0' }],
+  ['error', { workers: 'a', zones: 'd' }],
+  ['error', { workers: 'a', zones: 'bc', replace: '0' }],
+])('%s for %j', (severity, given) => {
+  expect(plan(given).problems[0]).toBe(severity)
+})
+
+test.each([
+  ['Bound', 'b', 'warning'],
+  ['Bound', 'a', undefined],
+  ['Bound', 'ba', undefined],
+  ['Released', 'b', undefined],
+])('validate, with a worker in a and a %s volume in %s: %s', async (phase, letters, note) => {
+  const matchExpressions = [
+    { key: 'topology.ebs.csi.aws.com/zone', operator: 'In', values: zonesOf(letters) },
+  ]
+  const spec = {
+    claimRef: { namespace: 'shop', name: 'data' },
+    nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions }] } },
+  }
+  const context = {
+    inventory: async () => inventoryOf('a'),
+    objects: async () => [{ spec, status: { phase } }],
+  }
+
+  expect((await volumeZones.run(context as unknown as CheckContext)).note).toBe(note)
+})
