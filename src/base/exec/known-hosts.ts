@@ -41,12 +41,12 @@ export async function trustAs(target: SshTarget, names: readonly string[], folde
       LogLevel: 'DEBUG1',
     })
     const args = ['-T', '-E', log, ...own, ...clientArgs(target, { folder }), '--', target.address, 'true']
-    await runProcess('ssh', args, { timeoutMs, ownGroup: true })
+    const { exitCode = 255 } = await runProcess('ssh', args, { timeoutMs, ownGroup: true })
     const logged = await readFile(log, 'utf8').catch(() => '')
     await rm(log, { force: true })
-    // The host has proved that it holds the key only once the key exchange ends.
-    const [, file, number] = /^debug1: Found key in (.+):(\d+)$[\s\S]*NEWKEYS received/m.exec(logged) ?? []
-    if (!file) continue
+    // The log quotes the server's messages, so only a login proves that `ssh` has verified the key.
+    const [, file, number] = /^debug1: Found key in (.+):(\d+)$/m.exec(logged) ?? []
+    if (!file || exitCode === 255) continue
     const line = (await readFile(file, 'utf8')).split('\n')[Number(number) - 1] ?? ''
     const [[name], [, type, key]] = [await keyNames(target), line.trim().split(/\s+/)]
     await appendFile(knownHostsIn(folder), `${name} ${type} ${key}\n`, { mode: 0o600 })

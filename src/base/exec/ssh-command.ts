@@ -5,6 +5,9 @@ import { machinePath } from './nspawn.ts'
  */
 export const quote = (word: string): string => `'${word.replaceAll("'", `'\\''`).replaceAll('\n', `'"$n"'`)}'`
 
+/** Within quotes, fish still interprets a backslash, and csh an exclamation mark. */
+const quoteForLogin = (word: string): string => `'${word.replace(/['\\!]/g, "'\\$&'")}'`
+
 const defineLineBreak = `eval "$(printf "n='\\n'")"`
 
 /**
@@ -14,7 +17,7 @@ const defineLineBreak = `eval "$(printf "n='\\n'")"`
 export function asRoot(script: string, sudo?: string): string {
   const become = sudo ? `${defineLineBreak}; unset p; ${sudo}` : 'exec sudo -n -H -- "$@"'
   const choose = `if [ "$(id -u)" = 0 ]; then exec "$@"; fi; ${become}`
-  return ['exec', ...['sh', '-c', choose, 'sh', 'sh', '-c', script].map(quote)].join(' ')
+  return ['exec', ...['sh', '-c', choose, 'sh', 'sh', '-c', script].map(quoteForLogin)].join(' ')
 }
 
 /**

@@ -1,6 +1,6 @@
 /*
  * Shell scripts that take a command through a sudo that needs a password or a terminal. They write no files, and need
- * only a POSIX shell, coreutils and /proc. `$p` is the password, and `$n` is a line break.
+ * only a POSIX shell, coreutils, setsid and /proc. `$p` is the password, and `$n` is a line break.
  */
 
 /** Some login shells reject line breaks within quotes. */
@@ -60,21 +60,21 @@ export const afterPrompt = (stderr: string): string =>
  * A second session, for what the command's own cannot carry: the password if stdin is the caller's, and the terminal
  * for `requiretty`, which would merge stdout with stderr and has no binary-safe end of input. It prints `id` and its PID,
  * reads the password, and serves one request. It either passes the password on, or runs sudo on the pipes of a PID.
- * If this session dies, a watchdog hangs up on the command's children, which sudo with `use_pty` would leave running.
+ * `setsid` lets the command finish if the terminal hangs up. Its parent stays, so that sudo keeps relaying its pipes.
+ * The terminal stays in canonical mode, because pam_tty_audit would log a password that is read in raw mode.
  */
 export const sideSession = (id: string): string =>
   oneLine(`
 ${definePipe};
-if [ -t 0 ]; then stty raw -echo || exit; fi;
+if [ -t 0 ]; then stty -echo || exit; fi;
 pipe 7 8; pipe 6 9;
 echo "${id} $$ ready";
 p=$(timeout --foreground ${handshakeTimeoutS} head -n 1);
 r=$(timeout --foreground ${handshakeTimeoutS} head -n 1 <&7) || exit;
 if [ "$r" = password ]; then printf "%s$n" "$p" >&9; exit; fi;
-pipe 4 5;
-set -- sh -c '{ trap "" HUP; read -r k || kill -HUP 0; } >/dev/null 2>&1 </proc/$0/fd/4 & exec "$@"' $$ "$@";
+set -- sh -c 'trap : HUP; setsid "$@"; exit $?' sh "$@";
 (exec </proc/$r/fd/0 >/proc/$r/fd/1 2>/proc/$r/fd/2 8>&- 9>&-; ${answerSudo});
-echo $? >&9; echo >&5`)
+echo $? >&9`)
 
 /** The counterpart of `sideSession`. If that is gone, it exits as `ssh` does when a connection is lost. */
 export const joinSideSession = (id: string, pid: string, needsTty: boolean): string =>

@@ -171,6 +171,22 @@ describe.each([...Object.keys(users), 'rust'])('with the sudo of user %s', { tim
     await host.run(['systemctl', 'is-active', `of-${user}`])
   })
 
+  test('a command runs to completion after the connection is lost', async () => {
+    const [host, { host: there }, file] = [connect(user), hostOf(user), `/run/task-${user}`]
+    const exists = (end: string) => vi.waitFor(() => there.run(['test', '-e', file + end]), 15_000)
+    const task = 'touch $0.started; until [ -e $0.go ]; do sleep 0.1; done; sleep 3 && touch $0.done'
+    // Like Node.js, it does not inherit ignored signals.
+    const ended = host.run(['env', '--default-signal', 'sh', '-c', task, file]).catch((error) => error)
+    await exists('.started')
+
+    await host.close()
+    expect(await ended).toMatchObject({ code: 'host-unreachable' })
+    await there.run(['touch', `${file}.go`])
+
+    await exists('.done')
+    await untilGone('holdfast-sudo-prompt')
+  })
+
   test('Ctrl-C stops a command that follows a log', async () => {
     const { type, ended } = inTerminal(await connect(user).command(['tail', '-f', '/etc/hostname'], true))
 
@@ -193,20 +209,6 @@ describe.each([...Object.keys(users), 'rust'])('with the sudo of user %s', { tim
     })
   })
 })
-
-test.each(['terminal', 'both'])(
-  'with requiretty, a command of user %s ends when the connection does',
-  async (user) => {
-    const [host, find] = [connect(user), () => classic.host.run(['pgrep', '-f', '^sleep 888'])]
-    const ended = host.run(['sleep', '888']).catch((error: unknown) => error)
-    await vi.waitFor(find, 20_000)
-
-    await host.close()
-
-    expect(await ended).toMatchObject({ code: 'host-unreachable' })
-    await vi.waitFor(() => expect(find()).rejects.toThrow(), 20_000)
-  },
-)
 
 test('with requiretty, more commands can run at once than sshd allows sessions', async () => {
   const [host, inputs] = [connect('both'), [...'abcdefghijklmnop']]
