@@ -36,6 +36,7 @@ immediately, and its progress at most every ten seconds. Ctrl-C stops after the 
 | \`HOLDFAST_STATE_STORE\` | the default for \`--state\`. Without it, kops' \`KOPS_STATE_STORE\` is used |
 | \`HOLDFAST_BACKUPS_ACCESS_KEY_ID\`, \`HOLDFAST_BACKUPS_SECRET_ACCESS_KEY\` | credentials for a [backup destination](../backups.md#add-a-destination) |
 | \`HOLDFAST_SUDO=0\` | keeps Holdfast from [calling sudo](local.md#sudo) for local clusters |
+| \`HOLDFAST_SUDO_PASSWORD\` | the [sudo password](ssh.md#sudo-with-a-password) on existing hosts |
 | \`HOLDFAST_QUIET=1\` | hides progress, notes and warnings |
 | \`HOLDFAST_PROGRESS=json\` | prints them as machine-readable [events](json.md#progress) |
 | \`HOLDFAST_DEBUG=1\` | prints stack traces for errors |

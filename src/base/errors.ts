@@ -101,6 +101,12 @@ export const ignoreErrno =
 /** The message of anything that was thrown. */
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error))
 
+/** For a warning or status that has no separate remedy. */
+export const messageWithRemedy = (error: unknown): string =>
+  error instanceof HoldfastError && error.remedy
+    ? `${error.message.replace(/\.$/, '')}. ${error.remedy}`
+    : messageOf(error)
+
 /** A failed command usually prints the reason last. */
 export const lastLine = (output: string): string => output.trim().split('\n').at(-1) ?? ''
 

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError, hasCode } from '../errors.ts'
 import { HostCommandError } from './host.ts'
 import { commandStderr } from './ssh-command.ts'
 import { sudoPasswordVariable } from './sudo-password.ts'
@@ -15,6 +15,12 @@ interface SshPlace {
 
 export const describe = ({ name, address }: SshPlace): string =>
   name === address ? name : `${name} (${address})`
+
+/** An SSH server has answered, so the host may well be running. A changed key suggests that it was replaced. */
+export const isLoginError = (
+  error: unknown,
+): error is HoldfastError & { code: 'host-login-failed' | 'host-key-unknown' } =>
+  hasCode(error, 'host-login-failed', 'host-key-unknown')
 
 /** Without the frame of @ signs that `ssh` draws around warnings. */
 const lastLines = (text: string): string =>
@@ -163,7 +169,7 @@ const cannotBecomeRoot = (place: SshPlace, reason: string, remedy: string): Hold
 
 /** sudo asks for the password before it tells users that they may not use it. */
 export const passwordRejected = (place: SshPlace, written: string): HoldfastError =>
-  /sudoers|not allowed|may not run/.test(written)
+  /sudoers|not allowed|may not run|can't do that/.test(written)
     ? cannotBecomeRoot(place, lastLines(written), sudoersRemedy)
     : cannotBecomeRoot(
         place,

@@ -1,5 +1,5 @@
 import { ports } from '../../base/constants.ts'
-import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, messageWithRemedy } from '../../base/errors.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
 import { withCurrentRoles } from '../../core/healing/roles.ts'
 import type { Machine } from '../../core/inventory.ts'
@@ -94,7 +94,7 @@ async function probeHost(host: HostSpec, options: SshOptions): Promise<HostProbe
     return {
       name,
       bootedMs: 0,
-      unreachable: messageOf(error),
+      unreachable: messageWithRemedy(error),
       member: 'learner',
     }
   }

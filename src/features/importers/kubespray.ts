@@ -162,7 +162,9 @@ function variableProblems(host: InventoryHost, known: readonly string[]): Found[
     if (key === 'etcd_member_name') return dropped('etcd members are named after their hosts.')
     if (key === 'ansible_python_interpreter') return dropped('Holdfast does not need Python.')
     if (key.startsWith('ansible_'))
-      return dropped('Holdfast logs in with a key and ~/.ssh/config, and needs passwordless sudo.')
+      return dropped(
+        'Holdfast logs in with a key and ~/.ssh/config. If sudo needs a password, enter it when asked or set HOLDFAST_SUDO_PASSWORD.',
+      )
     return error(
       key,
       `${key} cannot be translated`,

@@ -1,8 +1,9 @@
-import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
+import { HoldfastError, messageWithRemedy, type Problem } from '../../base/errors.ts'
 import { clusterIn } from '../../control-plane/kubeadm/host/settings.ts'
 import { type Access, openAccess } from '../../control-plane/kubeadm/observe/access.ts'
 import { observeHosts } from '../../control-plane/kubeadm/observe/hosts.ts'
 import { examineHosts } from '../../control-plane/kubeadm/preflight/new-hosts.ts'
+import { liveNodeError } from '../../control-plane/kubeadm/preflight/retirement.ts'
 import { publishSpec } from '../../control-plane/kubeadm/revisions/publish.ts'
 import { withCurrentRoles } from '../../core/healing/roles.ts'
 import { hasTraces } from '../../core/plan/host-node.ts'
@@ -69,6 +70,7 @@ export async function removeHost(
     throw new HoldfastError('host-unreachable', `${name} cannot be reset: ${why}`, {
       remedy: `If it is permanently lost, use \`holdfast host gone ${name}\`.`,
     })
+  if (why !== undefined) await refuseLiveNode(access, name)
   const masters = await mastersWithout(
     access,
     cluster,
@@ -149,8 +151,14 @@ async function whyUnreachable(
     await hostOf(name, address).run(['true'])
     return undefined
   } catch (error) {
-    return messageOf(error)
+    return messageWithRemedy(error)
   }
+}
+
+async function refuseLiveNode({ observe, hostOf }: Access, name: string): Promise<void> {
+  const node = (await observe()).nodes.find((one) => one.name === name)
+  const refusal = node && (await liveNodeError(hostOf, node))
+  if (refusal) throw refusal
 }
 
 const isStillMaster = async ({ observe }: Access, name: string): Promise<boolean> =>

@@ -1,4 +1,4 @@
-import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, messageWithRemedy } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import { releaseHost } from '../../control-plane/kubeadm/steps/start-agents.ts'
 import { healingOf } from '../../spec/healing.ts'
@@ -86,7 +86,7 @@ async function removeAgents(operation: Operation, cluster: ClusterSpec): Promise
   await Promise.all(
     hosts.map(({ name, address }) =>
       releaseHost(kubeadm, hostOf(name, address), hasPodNetwork).catch((error: unknown) =>
-        warn(operation.report, `${name} may still have its agent. ${messageOf(error)}`),
+        warn(operation.report, `${name} may still have its agent. ${messageWithRemedy(error)}`),
       ),
     ),
   )

@@ -1,4 +1,4 @@
-import { messageOf } from '../../../base/errors.ts'
+import { messageWithRemedy } from '../../../base/errors.ts'
 import { type Report, warn } from '../../../base/events.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
@@ -65,7 +65,7 @@ export async function surveyFormerMasters(
 
   const found = await mapLimit(hosts, hostsAtOnce, (host) =>
     copiesOn(host).catch((error: unknown) => {
-      warn(report, `${host.name} was not searched for etcd data: ${messageOf(error)}`)
+      warn(report, `${host.name} was not searched for etcd data: ${messageWithRemedy(error)}`)
       return []
     }),
   )

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { hasCode, messageOf } from '../../../base/errors.ts'
+import { hasCode, messageWithRemedy } from '../../../base/errors.ts'
 import { asStep, type Report, warn } from '../../../base/events.ts'
 import { download } from '../../../base/exec/remote-files.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
@@ -77,7 +77,7 @@ async function replaceData(
           if ((await readFiles(host, [manifest])).has(manifest)) await agents.run(host, 'stop-control-plane')
         } catch (error) {
           if (host.name === from.where || masters.some(({ name }) => name === host.name)) throw error
-          warn(report, `Check that no etcd member is running on ${host.name}. ${messageOf(error)}`)
+          warn(report, `Check that no etcd member is running on ${host.name}. ${messageWithRemedy(error)}`)
         }
       })
       await Promise.all([former, onAll(({ host }) => agents.run(host, 'stop-control-plane'))])

@@ -1,6 +1,7 @@
-import { succeeds } from '../../../base/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import { type Report, warn } from '../../../base/events.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
+import { isLoginError } from '../../../base/exec/ssh-errors.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { majority } from '../../../core/quorum/majority.ts'
 import { decideRecovery, rankCopies } from '../../../core/quorum/recovery.ts'
@@ -22,8 +23,19 @@ export const unreachableMajority = (
   unreachable: readonly string[],
 ): readonly string[] => (unreachable.length >= majority(voters.length) ? unreachable : [])
 
-export async function reachableAmong(hosts: readonly SshHost[]): Promise<SshHost[]> {
-  const answers = await mapLimit(hosts, hostsAtOnce, (host) => succeeds(host.run(['true'])))
+/** @param isNeeded whether a failed login is an error: that host may have the newest data, and would keep running */
+async function reachableAmong(
+  hosts: readonly SshHost[],
+  isNeeded?: (name: string) => boolean,
+): Promise<SshHost[]> {
+  const answers = await mapLimit(hosts, hostsAtOnce, (host) =>
+    host.run(['true']).catch((error: unknown) => {
+      if (!isLoginError(error) || !isNeeded?.(host.name)) return undefined
+      throw new HoldfastError(error.code, error.message, {
+        remedy: `${error.remedy} If its disk is lost or erased, add \`--gone ${host.name}\`.`,
+      })
+    }),
+  )
   return hosts.filter((_, at) => answers[at])
 }
 
@@ -40,7 +52,7 @@ export async function surveyHosts(
   { chosen, gone = [], backups }: SurveyRequest,
   report: Report,
 ): Promise<DataSurvey> {
-  const present = await reachableAmong(context.masters)
+  const present = await reachableAmong(context.masters, (name) => !gone.includes(name))
   const bare: SshHost[] = []
   const asked = present.map(async (host): Promise<Survivor[]> => {
     const manifests = await readFiles(host, etcdManifests)

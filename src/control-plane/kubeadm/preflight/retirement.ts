@@ -1,6 +1,7 @@
-import { error, messageOf, type Problem } from '../../../base/errors.ts'
+import { error, HoldfastError, messageOf, type Problem } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
-import { masterManifests } from '../../../core/plan/host-node.ts'
+import { isLoginError } from '../../../base/exec/ssh-errors.ts'
+import { type HostNode, masterManifests } from '../../../core/plan/host-node.ts'
 import { inKubernetes, isWithin, kubernetesFolder } from '../../../kube/kubeadm/paths.ts'
 import {
   containersOf,
@@ -29,7 +30,10 @@ export async function retirementProblems(
   const keepsVip = nodes.some(
     ({ name }) => !leaving.includes(name) && runningKubeVip(facts.get(name)).length > 0,
   )
-  const found = nodes.map(async ({ name, internalIp }) => {
+  const found = nodes.map(async (node) => {
+    const { name, internalIp } = node
+    const refusal = leaving.includes(name) && (await liveNodeError(hostOf, node))
+    if (refusal) return [error(`nodes.${name}`, refusal.message, refusal.remedy)]
     const own = facts.get(name)
     const paths = own && leaving.includes(name) ? otherManifests(own) : []
     if (!own || paths.length === 0) return []
@@ -50,6 +54,25 @@ export async function retirementProblems(
     }
   })
   return (await Promise.all(found)).flat()
+}
+
+/**
+ * An unreachable node is removed without being drained or stopped, which a failed login must not cause. A reinstalled
+ * host also refuses logins, so the cluster's view decides whether the node is running.
+ */
+export async function liveNodeError(
+  hostOf: (name: string, address: string) => Host,
+  { name, internalIp, unreachable, notReady, member, memberError }: HostNode,
+): Promise<HoldfastError | undefined> {
+  const isRunning = !notReady || (member === 'voter' && !memberError)
+  if (!unreachable || !isRunning) return undefined
+  const failure = await hostOf(name, internalIp)
+    .run(['true'])
+    .catch((why: unknown) => why)
+  if (!isLoginError(failure)) return undefined
+  return new HoldfastError(failure.code, `${name} is still running. ${failure.message}`, {
+    remedy: `${failure.remedy} To remove it without logging in, shut it down and wait until its node is NotReady.`,
+  })
 }
 
 /** kubelet reads every file that does not begin with a dot, regardless of its extension. */
