@@ -17,6 +17,16 @@ export const largestSize = (
 export const hasFixedSize = ({ spec }: ClusterSpec, { maxSize }: InstanceGroupSpec['spec']): boolean =>
   spec.cloud !== 'aws' || (!spec.aws?.stack && !maxSize)
 
+/**
+ * How many of its zones a worker group keeps enabled. AWS replaces a failed worker in any of the emptiest ones, so
+ * volumes need no more zones than workers. That includes volumes that are created after the last plan, so existing claims
+ * cannot decide this. An autoscaler needs all zones.
+ */
+export const enabledZoneCount = (
+  { spec }: ClusterSpec,
+  { zones, size, maxSize }: InstanceGroupSpec['spec'],
+): number => (!spec.addons.storage || maxSize || size === 0 ? zones.length : Math.min(size, zones.length))
+
 /** The DNS record that the cluster requests in `dnsZone`, if any. */
 export const wantedRecord = ({ metadata, spec }: ClusterSpec): string | undefined =>
   spec.dnsZone === undefined || spec.aws?.dns === 'none'

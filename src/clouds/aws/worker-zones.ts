@@ -4,7 +4,7 @@ import { sameZones, setGroup } from '../../core/plan/create.ts'
 import { terminatedBy } from '../../core/plan/revert.ts'
 import { countIn, describeClaims, strandedClaims, type ZonalClaim } from '../../core/plan/zones.ts'
 import type { PlanStep, ZoneSpread } from '../../core/steps.ts'
-import { hasFixedSize, largestSize } from '../../spec/aws.ts'
+import { enabledZoneCount, hasFixedSize, largestSize } from '../../spec/aws.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import type { PlacedWorkers } from '../cloud.ts'
@@ -26,24 +26,23 @@ interface Workers {
   machines: Machine[]
   /** The machines that the plan terminates, in order. */
   leaving: Machine[]
-  /** Those in a zone that the group no longer has, unless other steps terminate them. */
+  /** Those that it terminates only because the group no longer has their zone. */
   outside: Machine[]
 }
 
 /**
- * The zones that an auto scaling group may use on its own. AWS replaces a failed worker in any of the emptiest ones, so
- * there must be no more zones than workers. An autoscaler needs all of them.
+ * The zones that an auto scaling group may use on its own.
  * @param workers the zone of each worker
  */
 export function enabledZones(
   cluster: ClusterSpec,
-  { spec: { zones, size, maxSize } }: InstanceGroupSpec,
+  { spec }: InstanceGroupSpec,
   workers: readonly string[],
   present: readonly string[],
 ): string[] {
-  if (!cluster.spec.addons.storage || maxSize || size === 0) return [...zones]
+  const { zones } = spec
   const ordered = [...new Set([...workers, ...present, ...zones])].filter((zone) => zones.includes(zone))
-  return ordered.slice(0, Math.max(size, new Set(workers).size))
+  return ordered.slice(0, Math.max(enabledZoneCount(cluster, spec), new Set(workers).size))
 }
 
 /** Gives each step that starts or removes workers the zones to aim for, and reports the volumes left without a worker. */
@@ -54,10 +53,11 @@ export function placeWorkers(given: readonly PlanStep[], facts: ZoneFacts): Plac
   let steps = [...given]
   for (const group of declaration.groups) {
     const { role, zones, size } = group.spec
-    const workers = workersOf(group, inventory, given)
+    const workers = workersOf(group, facts, given)
     // AWS chooses the zones of a new group.
     const planned = workers ? spreadOver(workers, facts) : size >= zones.length ? zones : []
     after.push(...planned.map((zone) => ({ role, zone })))
+    problems.push(...failoverWarnings(group, workers, declaration))
     if (!workers) continue
     steps = withZones(steps, workers, { zones: planned, leaving: workers.leaving.map(({ id }) => id) }, facts)
     problems.push(...refusals(workers, planned, given, facts), ...warnings(workers, planned, facts))
@@ -71,14 +71,17 @@ export function placeWorkers(given: readonly PlanStep[], facts: ZoneFacts): Plac
 
 function workersOf(
   group: InstanceGroupSpec,
-  inventory: Inventory,
+  { declaration, inventory }: ZoneFacts,
   steps: readonly PlanStep[],
 ): Workers | undefined {
   const observed = inventory.groups.find(({ name, role }) => name === group.metadata.name && role === 'node')
   if (!observed) return undefined
   const machines = inventory.machines.filter((one) => one.group === observed.name)
   const ended = terminatedBy(steps, inventory).flatMap((id) => machines.filter((one) => one.id === id))
-  const outside = machines.filter((one) => !group.spec.zones.includes(one.zone) && !ended.includes(one))
+  // `delete instance` must not take further workers, unless the deployment deletes their subnet.
+  const isReplacing = steps.some(({ action }) => action === 'replace-machine')
+  const { zones } = isReplacing ? declaration.cluster.spec : group.spec
+  const outside = machines.filter((one) => !zones.includes(one.zone) && !ended.includes(one))
   return { group, observed, machines, outside, leaving: [...outside, ...ended] }
 }
 
@@ -187,6 +190,20 @@ function refusals(
       remedy,
     ),
   ]
+}
+
+/** Warns when a plan limits a group to one of its zones, and whenever such a group has no worker. */
+function failoverWarnings(
+  group: InstanceGroupSpec,
+  workers: Workers | undefined,
+  { cluster, groups }: Declaration,
+): Problem[] {
+  const { metadata, spec } = group
+  if (spec.zones.length === 1 || enabledZoneCount(cluster, spec) > 1) return []
+  if (workers?.observed.zones.length === 1 && workers.machines.length > 0) return []
+  const message = `the only worker of group ${metadata.name} stays in one zone, with its volumes, and does not fail over to another`
+  const remedy = `Use two or more workers. If the zone is down or out of capacity, remove it with \`holdfast edit ig ${metadata.name}\`.`
+  return [warning(`groups[${groups.indexOf(group)}].spec.size`, message, remedy)]
 }
 
 function warnings(

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { foldSteps } from '../../../src/clouds/aws/steps.ts'
 import { placeWorkers } from '../../../src/clouds/aws/worker-zones.ts'
 import type { CheckContext } from '../../../src/control-plane/checks/context.ts'
+import { nothingUnfinished } from '../../../src/control-plane/seats/checks/unfinished.ts'
 import { volumeZones } from '../../../src/control-plane/seats/checks/volume-zones.ts'
 import type { Inventory } from '../../../src/core/inventory.ts'
 import { terminatedBy } from '../../../src/core/plan/revert.ts'
@@ -12,8 +13,16 @@ import { declarationFromFlags } from '../../../src/spec/flags.ts'
 
 const zonesOf = (letters: string): string[] => [...letters].map((letter) => `us-east-1${letter}`)
 
-const inventoryOf = (workers: string): Inventory => ({
-  groups: [{ name: 'nodes', role: 'node', zones: zonesOf('abc'), size: workers.length, rebalances: true }],
+const inventoryOf = (workers: string, enabled = 'abc'): Inventory => ({
+  groups: [
+    {
+      name: 'nodes',
+      role: 'node',
+      zones: zonesOf(enabled),
+      size: workers.length,
+      rebalances: enabled === 'abc',
+    },
+  ],
   machines: zonesOf(workers).map((zone, at) => ({
     id: `${at}`,
     group: 'nodes',
@@ -26,9 +35,14 @@ const inventoryOf = (workers: string): Inventory => ({
   volumes: [],
 })
 
-function plan({ workers = '', volumes = '', replace = '', zones = 'abc', size = 1 }) {
+function declare(zones: string, size: number) {
   const flags = { name: 'shop', zones: zonesOf(zones), masterCount: 1, nodeCount: size }
-  const declaration = declarationFromFlags(flags).declaration ?? expect.unreachable()
+  return declarationFromFlags(flags).declaration ?? expect.unreachable()
+}
+
+function plan({ workers = '', volumes = '', replace = '', zones = 'abc', clusterZones = '', size = 1 }) {
+  const declaration = declare(zones, size)
+  declaration.cluster.spec.zones = zonesOf(clusterZones || zones)
   const inventory = inventoryOf(workers)
   const claims = zonesOf(volumes).map((zone) => ({ claim: 'shop/data', zone }))
   const general = planSteps(
@@ -47,7 +61,9 @@ function plan({ workers = '', volumes = '', replace = '', zones = 'abc', size = 
   return {
     after: steps[0]?.spread?.zones.map((zone) => zone.at(-1)).join(''),
     terminated: terminatedBy(steps, inventory).join(''),
-    problems: [...problems, ...losses].map(({ severity }) => severity),
+    problems: [...problems, ...losses]
+      .filter(({ path }) => !path.endsWith('.size'))
+      .map(({ severity }) => severity),
   }
 }
 
@@ -63,6 +79,8 @@ test.each([
   [{ workers: 'aabc', size: 3 }, 'abc', '1'],
   [{ workers: 'abc', size: 2, zones: 'bc' }, 'bc', '0'],
   [{ workers: 'a', zones: 'bc' }, 'b', '0'],
+  [{ workers: 'aa', size: 2, zones: 'bc', clusterZones: 'abc' }, 'bc', '01'],
+  [{ workers: 'aa', size: 2, zones: 'bc', clusterZones: 'abc', replace: '0' }, 'ab', '0'],
 ])('%j ends with workers in %s', (given, after, terminated) => {
   expect(plan(given)).toEqual({ after, terminated, problems: [] })
 })
@@ -75,6 +93,32 @@ test.each([
   ['error', { workers: 'a', zones: 'bc', replace: '0' }],
 ])('%s for %j', (severity, given) => {
   expect(plan(given).problems[0]).toBe(severity)
+})
+
+test.each([
+  ['is new', true, 'abc', 1, { groups: [], machines: [], volumes: [] }],
+  ['is from an earlier release', true, 'abc', 1, inventoryOf('a')],
+  ['has lost its worker', true, 'abc', 1, { ...inventoryOf('a', 'a'), machines: [] }],
+  ['is already limited', false, 'abc', 1, inventoryOf('a', 'a')],
+  ['has two workers', false, 'abc', 2, inventoryOf('ab')],
+  ['declares one zone', false, 'a', 1, inventoryOf('a')],
+])('a plan warns about failover if the group %s: %s', (_, warns, zones, size, inventory) => {
+  const facts = { declaration: declare(zones, size), inventory, claims: [], deployedZones: [] }
+
+  expect(placeWorkers([], facts).problems.map(({ path }) => path)).toEqual(
+    warns ? ['groups[1].spec.size'] : [],
+  )
+})
+
+test.each([
+  [undefined, undefined],
+  [5, 'warning'],
+])('validate, with one worker, one enabled zone and maxSize %s: %s', async (maxSize, note) => {
+  const declaration = declare('abc', 1)
+  for (const { spec } of declaration.groups) if (spec.role === 'node') spec.maxSize = maxSize
+  const context = { declaration, inventory: async () => inventoryOf('a', 'a'), nodes: async () => [] }
+
+  expect((await nothingUnfinished.run(context as unknown as CheckContext)).note).toBe(note)
 })
 
 test.each([

@@ -123,5 +123,17 @@ describe.skipIf(whyNoMoto()).each([1, 2, 3])('%i workers in three zones', { time
       expect(await workers.zones()).toEqual(zones)
       expect((await workers.plan()).steps).toEqual([])
     })
+
+    test('leave removed zones one by one with `delete instance`', async () => {
+      const [kept = '', next, last] = zones
+      const { id } = (await workers.list()).find(({ zone }) => zone === next) ?? expect.unreachable()
+      await workers.edit({ zones: [kept] })
+
+      await workers.apply({ force: true, machines: [id] })
+      expect(await workers.zones()).toEqual([kept, kept, last])
+
+      await workers.apply()
+      expect(await workers.zones()).toEqual([kept, kept, kept])
+    })
   }
 })

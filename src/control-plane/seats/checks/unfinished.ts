@@ -1,4 +1,5 @@
 import { isCordonedByHoldfast } from '../../../kube/drain/cordon.ts'
+import { enabledZoneCount } from '../../../spec/aws.ts'
 import { type Check, passed, warned } from '../../checks/check.ts'
 import type { CheckContext } from '../../checks/context.ts'
 
@@ -29,7 +30,9 @@ export const nothingUnfinished: Check = {
     })
     const narrowed = inventory.groups.flatMap(({ name, zones, size, rebalances }) => {
       const declared = groups.find(({ metadata }) => metadata.name === name)?.spec
-      const hasTooFew = declared && zones.length < Math.min(size, declared.size, declared.zones.length)
+      const hasTooFew =
+        declared &&
+        zones.length < enabledZoneCount(cluster, { ...declared, size: Math.min(size, declared.size) })
       return rebalances === false && hasTooFew
         ? [`group ${name} starts machines only in ${zones.join(', ')}`]
         : []
