@@ -17,7 +17,7 @@ const examples = `
 To create a cluster on hosts, list them in a file and run \`holdfast create -f FILE\`.
 
 Examples:
-  holdfast host adopt root@10.0.0.1 --cluster shop   Manage an existing kubeadm cluster
+  holdfast host adopt ubuntu@host-a --cluster shop   Manage an existing kubeadm cluster
   holdfast host convert shop --masters a,b,c         Plan going from one master to three
   holdfast host check shop                           Run preflight checks on its hosts
   holdfast host check -f farm.yaml                   Check hosts before creating a cluster

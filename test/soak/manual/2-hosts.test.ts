@@ -30,7 +30,9 @@ const withAddresses = (text: string): string =>
 const key = () => bed.host('a').ssh.identityFile
 
 const adapt = (commands: string): string =>
-  withAddresses(commands).replace(/holdfast host adopt .*/, `$& --identity ${key()} --accept-new-host-keys`)
+  withAddresses(commands)
+    .replace('ubuntu@', 'admin@')
+    .replace(/holdfast host adopt .*/, `$& --identity ${key()} --accept-new-host-keys`)
 
 function writeDeclaration(): Promise<void> {
   const [, yaml = ''] = /^```yaml\n([\s\S]*?)^```/m.exec(textOf('hosts')) ?? []
