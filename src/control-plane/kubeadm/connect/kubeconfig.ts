@@ -7,6 +7,7 @@ import type { ClusterSpec } from '../../../spec/types.ts'
 import type { CertificatePair } from '../../../state/pki/certificates.ts'
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import type { Administrator } from '../../control-plane.ts'
+import { withoutProxy } from '../host/login-proxy.ts'
 import { endpointFile } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 import { type Clients, certificateName, proxyOn } from './clients.ts'
@@ -68,7 +69,10 @@ export async function issuePair(
     ...(group ? [`--org=${group}`] : []),
     `--validity-period=${lastsMs}ms`,
   ]
-  const { stdout } = await host.run(['kubeadm', 'kubeconfig', 'user', ...args], { timeoutMs: 2 * 60_000 })
+  const { stdout } = await host.run(['kubeadm', 'kubeconfig', 'user', ...args], {
+    env: withoutProxy,
+    timeoutMs: 2 * 60_000,
+  })
   const { cert, key } = parseKubeconfig(stdout, 'the output of `kubeadm kubeconfig user`')
   if (!cert || !key) throw new Error("kubeadm's kubeconfig contains no client certificate")
   return { certPem: cert, keyPem: key }
