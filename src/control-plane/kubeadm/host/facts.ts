@@ -38,7 +38,6 @@ export interface HostFacts {
   hasKubeadm: boolean
   /** The version of the installed kubelet. The running one may be older. */
   kubeletVersion?: string | undefined
-  enforcesSelinux: boolean
   /** Bridged traffic between its pods goes through the Service and NetworkPolicy rules. */
   filtersBridges: boolean
   /** The server in each of `kubeconfigs`. */
@@ -118,7 +117,6 @@ text cni "$(ls /etc/cni/net.d 2>/dev/null)"
 text proxy "$(cat /proc/$(systemctl show --property=MainPID --value kubelet)/environ 2>/dev/null | tr '\\0' '\\n' | sed -n '/^no_proxy=/Ip;s/^\\(https_proxy=\\)..*/\\1set/Ip')"
 text kubeadm "$(command -v kubeadm)"
 text kubelet "$(kubelet --version 2>/dev/null)"
-text selinux "$(cat /sys/fs/selinux/enforce 2>/dev/null)"
 text bridges "$(cat ${bridgeFilter} 2>/dev/null)"
 text configuring "$(ls ${paths.settingsJournal} 2>/dev/null)"
 text power "$(sha256sum ${paths.powerFile} 2>/dev/null)"
@@ -184,7 +182,6 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     copied: lines(paths.copiedList),
     hasKubeadm: printed.has('kubeadm'),
     kubeletVersion: /v(\d+\.\d+\.\d+)/.exec(printed.get('kubelet') ?? '')?.[1],
-    enforcesSelinux: printed.get('selinux') === '1',
     filtersBridges: printed.get('bridges') === '1',
     servers: Object.fromEntries(
       kubeconfigs.flatMap((file) => (serverIn(printed.get(file)) ?? []).map((server) => [file, server])),
