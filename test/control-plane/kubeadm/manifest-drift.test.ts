@@ -169,6 +169,13 @@ test('a proxy that only the login environment has is not to be added to the mani
   expect(said).not.toContain('Add https_proxy')
 })
 
+test('an upgrade warns only about a proxy that it does not keep', () => {
+  const proxy = inContainer('env: [{name: https_proxy, value: "proxy:3128"}]')
+
+  expect(drift('kube-scheduler', [proxy], { isUpgraded: true })).toBe('')
+  expect(drift('kube-apiserver', [proxy], { isUpgraded: true })).toContain('https_proxy')
+})
+
 test('values of variables are never shown', () => {
   const proxy = (password: string) =>
     edited('kube-apiserver', inContainer(`env: [{name: HTTPS_PROXY, value: "me:${password}@proxy"}]`))
