@@ -116,6 +116,8 @@ export interface MachineAgents {
   agentHost(machineId: string): Promise<Host>
   /** Makes a machine stop and start components according to its marker files, even if this process exits. */
   followMarks(machineId: string): Promise<void>
+  /** Throws if Holdfast must not change this cluster. Only for changes without the operator lock, which checks it. */
+  refuseReadOnly?(cluster: string): Promise<void>
 }
 
 /**

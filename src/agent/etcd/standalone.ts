@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, rm, stat } from 'node:fs/promises'
+import { mkdir, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { hostLockFile, withHostLock } from '../../base/system/host-lock.ts'
@@ -10,13 +10,35 @@ import { type EtcdClient, etcdClient, type KvHash } from '../../kube/etcd/client
 import { EtcdError } from '../../kube/etcd/errors.ts'
 import { tlsFlags } from '../../kube/etcd/member-flags.ts'
 import { commitWholeLog } from '../../kube/etcd/wal.ts'
+import { createAuthority, issueCertificate } from '../../state/pki/certificates.ts'
 import { command, toolsPath } from '../command.ts'
 import { folders } from '../context.ts'
 import { maxTaskMs } from '../tasks/protocol.ts'
-import { etcdFiles, readEtcdClientPki } from './client-pki.ts'
+import { type EtcdFiles, etcdFiles, readEtcdClientPki } from './client-pki.ts'
 
 /** The first two ports that no member uses. */
 const [peerUrl, clientUrl] = ['https://127.0.0.1:2384', 'https://127.0.0.1:2385']
+
+/** The directory with the server's certificates, and the client's files. */
+type Pki = { folder: string; client: EtcdFiles }
+const ownPki: Pki = { folder: folders.etcdPki, client: etcdFiles }
+
+/** A master with external etcd has no server certificate, and the restored Secrets must not be served without one. */
+async function temporaryPki(folder: string): Promise<Pki> {
+  const ca = await createAuthority('etcd-ca')
+  const { certPem, keyPem } = await issueCertificate(ca, {
+    commonName: 'etcd',
+    ipAddresses: ['127.0.0.1'],
+    usages: 'both',
+  })
+  const at = (name: string): string => join(folder, name)
+  await writeFile(at('ca.crt'), ca.certPem)
+  for (const name of ['server', 'peer']) {
+    await writeFile(at(`${name}.crt`), certPem)
+    await writeFile(at(`${name}.key`), keyPem)
+  }
+  return { folder, client: { ca: at('ca.crt'), clientCert: at('peer.crt'), clientKey: at('peer.key') } }
+}
 
 /** What a restored snapshot contains. */
 export interface Restored {
@@ -28,12 +50,18 @@ export interface Restored {
 }
 
 /** Restores a snapshot temporarily and returns the hash of its keys up to `revision`. */
-export async function testRestore(snapshot: string, revision: number, timeoutMs: number): Promise<Restored> {
+export async function testRestore(
+  snapshot: string,
+  revision: number,
+  timeoutMs: number,
+  isExternal: boolean,
+): Promise<Restored> {
   return inScratch(async (scratch) => {
+    const pki = isExternal ? await temporaryPki(scratch) : ownPki
     const started = performance.now()
     const dir = join(scratch, 'restored')
     await command('etcdutl', ['snapshot', 'restore', snapshot, `--data-dir=${dir}`], { timeoutMs })
-    return runStandalone(dir, [], timeoutMs, async (client) => {
+    return runStandalone(dir, pki, [], timeoutMs, async (client) => {
       const ms = Math.round(performance.now() - started)
       const { count } = await client.range('', { countOnly: true, serializable: true })
       const hash = await client.hashKv(revision, timeoutMs).catch((error: unknown) => {
@@ -54,7 +82,7 @@ export async function snapshotOf(folder: string, file: string): Promise<void> {
   await inScratch(async (scratch) => {
     await command('cp', ['--recursive', join(folder, 'member'), scratch], { timeoutMs })
     await commitWholeLog(scratch)
-    await runStandalone(scratch, ['--force-new-cluster'], timeoutMs, () =>
+    await runStandalone(scratch, ownPki, ['--force-new-cluster'], timeoutMs, () =>
       saveSnapshot(clientUrl, file, timeoutMs),
     )
   })
@@ -77,11 +105,12 @@ async function inScratch<T>(action: (scratch: string) => Promise<T>): Promise<T>
 /** Runs a standalone etcd on loopback until `action` has finished. */
 async function runStandalone<T>(
   dir: string,
+  pki: Pki,
   flags: readonly string[],
   timeoutMs: number,
   action: (client: EtcdClient) => Promise<T>,
 ): Promise<T> {
-  const alone = spawn('setpriv', ['--pdeathsig=KILL', 'etcd', ...standaloneFlags(dir), ...flags], {
+  const alone = spawn('setpriv', ['--pdeathsig=KILL', 'etcd', ...standaloneFlags(dir, pki), ...flags], {
     env: { PATH: toolsPath },
     stdio: ['ignore', 'ignore', 'pipe'],
   })
@@ -90,7 +119,7 @@ async function runStandalone<T>(
     stderr = `${stderr}${chunk}`.slice(-2_000)
   })
   const ended = once(alone, 'close')
-  const client = await openClient()
+  const client = etcdClient({ endpoints: [clientUrl], ...(await readEtcdClientPki(pki.client)) })
   try {
     const hasEnded = (): boolean => alone.exitCode !== null
     await retry(() => client.memberList(), { timeoutMs, everyMs: 50 }, hasEnded).catch((error: unknown) => {
@@ -105,17 +134,13 @@ async function runStandalone<T>(
   }
 }
 
-async function openClient(): Promise<EtcdClient> {
-  return etcdClient({ endpoints: [clientUrl], ...(await readEtcdClientPki()) })
-}
-
-function standaloneFlags(dir: string): string[] {
+function standaloneFlags(dir: string, pki: Pki): string[] {
   return [
     `--data-dir=${dir}`,
     `--listen-client-urls=${clientUrl}`,
     `--advertise-client-urls=${clientUrl}`,
     `--listen-peer-urls=${peerUrl}`,
-    ...tlsFlags(folders.etcdPki),
+    ...tlsFlags(pki.folder),
     // There are no other voters, and everything written here is thrown away.
     '--heartbeat-interval=20',
     '--election-timeout=200',
@@ -131,12 +156,17 @@ function standaloneFlags(dir: string): string[] {
  * would take four times as long.
  * @throws HostCommandError, and leaves no file behind
  */
-export async function saveSnapshot(url: string, file: string, timeoutMs: number): Promise<void> {
+export async function saveSnapshot(
+  url: string,
+  file: string,
+  timeoutMs: number,
+  files = etcdFiles,
+): Promise<void> {
   const flags = [
     `--endpoints=${url}`,
-    `--cacert=${etcdFiles.ca}`,
-    `--cert=${etcdFiles.clientCert}`,
-    `--key=${etcdFiles.clientKey}`,
+    `--cacert=${files.ca}`,
+    `--cert=${files.clientCert}`,
+    `--key=${files.clientKey}`,
     '--dial-timeout=20s',
   ]
   await rm(file, { force: true })

@@ -8,6 +8,7 @@ import type { EtcdName } from '../../spec/types.ts'
 import { type Backup, backupId } from '../../state/backups/backup.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'
+import type { EtcdFiles } from '../etcd/client-pki.ts'
 import { saveSnapshot, testRestore } from '../etcd/standalone.ts'
 
 export interface ScheduledBackup extends Backup {
@@ -24,6 +25,8 @@ interface Member {
   seat: string
   url: string
   client: EtcdClient
+  /** The client's files, for external etcd. */
+  external?: EtcdFiles | undefined
 }
 
 /**
@@ -99,13 +102,13 @@ const attempts = 3
  * a compaction it would return the pre-compaction hash (etcd server/storage/mvcc/hash.go, HashByRev).
  * @throws HoldfastError `backup-damaged`
  */
-async function takeVerified({ client, url }: Member, file: string, timeoutMs: number, send: Send) {
+async function takeVerified({ client, url, external }: Member, file: string, timeoutMs: number, send: Send) {
   for (let attempt = 1; attempt <= attempts; attempt++) {
     const own = await client.hashKv(0, timeoutMs)
-    await saveSnapshot(url, file, timeoutMs)
+    await saveSnapshot(url, file, timeoutMs, external)
     const passes = [
       describe(file, timeoutMs),
-      testRestore(file, own.hashRevision, timeoutMs),
+      testRestore(file, own.hashRevision, timeoutMs, external !== undefined),
       send(file),
     ] as const
     // If one fails, the others still have to clean up.

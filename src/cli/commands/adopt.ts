@@ -124,7 +124,7 @@ function adoptedText(
   const names = [...masters, ...workers].slice(0, 3).map(({ name }) => name)
   const next = apiError
     ? `The API is not available. ${apiError}\nIf etcd has lost quorum, see what is left with \`holdfast recover ${cluster}\`.\n`
-    : masters.length === 1 && names.length === 3
+    : masters.length === 1 && names.length === 3 && !masters[0]?.usesExternalEtcd
       ? `It has one master. See how to make it highly available:\n  holdfast ${convert} ${cluster} --masters ${names.join(',')}\n`
       : `Check it with \`holdfast validate cluster ${cluster}\`.\n`
   return `Kubernetes ${kubernetesVersion} at ${server}, created by kubeadm:\n${renderTable(['node', 'address', 'role', 'reachable'], rows)}\nHoldfast now manages it as ${cluster}.${unchanged}\n${next}`

@@ -1,3 +1,5 @@
+import { toolsPath } from '../../agent/command.ts'
+import { ports } from '../../base/constants.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { Report } from '../../base/events.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
@@ -15,6 +17,7 @@ import { administratorOf, issuePair } from './connect/kubeconfig.ts'
 import { fetchNewBackup } from './etcd/backups.ts'
 import { surveyHosts } from './etcd/survey.ts'
 import { desiredAgentSettings, settingsFor } from './host/agent-settings.ts'
+import { refuseExternalEtcd } from './host/external-etcd.ts'
 import { readHostFacts } from './host/facts.ts'
 import { keyHistoryFile } from './host/paths.ts'
 import { readFiles } from './host/read-files.ts'
@@ -38,6 +41,8 @@ export interface KubeadmCluster {
   report: Report
 }
 
+const findTools = `PATH=${toolsPath}; command -v etcd; command -v etcdctl; command -v etcdutl`
+
 /** The control plane of a kubeadm cluster. Its keys are on the masters, and it has a single etcd cluster. */
 export function kubeadmControlPlane({
   context,
@@ -57,19 +62,31 @@ export function kubeadmControlPlane({
   }
 
   /** Prefers a follower, to keep load off the leader. */
-  async function masterForBackup(): Promise<SshHost> {
+  async function masterForBackup(): Promise<{ host: SshHost; url?: string }> {
     const notTaken = (why: string): HoldfastError =>
       new HoldfastError('backup-not-taken', `Cannot back up etcd: ${why}`)
-    const { clients, masters } = await context
+    const { clients, masters, isExternal } = await context
       .etcd()
       .catch((error: unknown) => Promise.reject(notTaken(messageOf(error))))
     const { statuses } = await viewEtcd(clients, masters, 'main')
-    const [host] = statuses
+    const serving = statuses
       .filter(({ serves }) => serves)
       .toSorted(({ status }) => (status?.leaderId === status?.memberId ? 1 : -1))
-      .flatMap(({ machine }) => context.masters.filter((master) => master.name === machine.id))
+    if (isExternal && serving[0]) {
+      const host = await Promise.any(
+        context.masters.map((one) => one.run(['sh', '-ec', findTools]).then(() => one)),
+      ).catch(() => {
+        throw notTaken(
+          'no master has etcd, etcdctl and etcdutl. Copy them from an etcd host to /usr/local/bin',
+        )
+      })
+      return { host, url: `https://${serving[0].machine.address}:${ports.etcd.main.client}` }
+    }
+    const [host] = serving.flatMap(({ machine }) =>
+      context.masters.filter((master) => master.name === machine.id),
+    )
     if (!host) throw notTaken('no member is serving')
-    return host
+    return { host }
   }
 
   return {
@@ -100,12 +117,14 @@ export function kubeadmControlPlane({
     renewCertificates: ({ id }, progress) => renewCertificates({ ...context, progress }, [id]),
     async backUp(_, manual) {
       await createKeys()
-      const host = await masterForBackup()
+      const { host, url } = await masterForBackup()
       const facts = new Map([[host.name, await readHostFacts(host)]])
       const desired = await desiredAgentSettings(store, cluster, await agents.sha256())
       const settings = settingsFor(desired, { name: host.name, internalIp: '', role: 'master' }, facts)
       await provideEtcdutl(context, host)
-      return manual ? fetchNewBackup(context, home, host, settings) : agents.run(host, 'backup', { settings })
+      return manual
+        ? fetchNewBackup(context, home, host, { settings, url })
+        : agents.run(host, 'backup', { settings, url })
     },
     async snapshotKeys() {
       async function read(host: SshHost): Promise<SecretsKey[]> {
@@ -117,6 +136,9 @@ export function kubeadmControlPlane({
       }
       return Promise.any(context.masters.map(read)).catch(() => [])
     },
-    surveyData: (request) => request.asStep(() => surveyHosts(context, request, report)),
+    async surveyData(request) {
+      await refuseExternalEtcd(context.masters)
+      return request.asStep(() => surveyHosts(context, request, report))
+    },
   }
 }

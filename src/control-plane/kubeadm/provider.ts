@@ -15,6 +15,7 @@ import { type Agents, openAgents, softwareOfHosts } from './connect/agents.ts'
 import { type OperatorLock, withOperatorLock } from './connect/operator-lock.ts'
 import { kubeadmControlPlane } from './control-plane.ts'
 import { backupsOfHosts } from './etcd/backups.ts'
+import { refuseExternalEtcd } from './host/external-etcd.ts'
 import { type Access, openAccess } from './observe/access.ts'
 import { fetchEvents, fetchRepairs } from './observe/events.ts'
 import { masterNames, planKubeadm } from './plan/plan.ts'
@@ -72,6 +73,9 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     const declaration = await declared(cluster)
     return declaration ? access(declaration.cluster).masters : []
   }
+
+  const refuseReadOnly = async (cluster: string): Promise<void> =>
+    refuseExternalEtcd(await mastersOf(cluster))
 
   const contextOf = (cluster: ClusterSpec): StepContext => ({
     ...access(cluster),
@@ -143,7 +147,10 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     async withOperatorLock(cluster, action, options = {}) {
       const { spec = 'strict' } = options
       const locked = async (lock: OperatorLock) => {
-        if (spec !== 'ignore') await revisions.sync(cluster, spec)
+        if (spec !== 'ignore') {
+          await refuseReadOnly(cluster)
+          await revisions.sync(cluster, spec)
+        }
         // A newer spec may have other masters.
         await lock.extend(await revisions.holders(cluster))
         locks.set(cluster, lock)
@@ -151,6 +158,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       }
       return withOperatorLock(cluster, await revisions.holders(cluster), locked, options)
     },
+    refuseReadOnly,
     masterComponents: componentNames.filter((name) => name !== 'etcd-events'),
     async agentHost(machineId) {
       const host = await cloud.host(machineId)

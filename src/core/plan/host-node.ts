@@ -41,6 +41,8 @@ export interface HostNode {
   /** Its etcd member. `unstarted` has been added, but has never run. */
   member?: 'voter' | 'learner' | 'unstarted'
   memberId?: string
+  /** A master whose etcd kubeadm does not run. It need not have a member. */
+  usesExternalEtcd?: boolean
   /** Why its voter is unhealthy. */
   memberError?: string
   /** The cluster has spares, and this host is declared as a master or a spare. */
@@ -100,7 +102,7 @@ export const hasControlPlane = (node: HostNode): boolean =>
 
 /** Runs an apiserver and votes, even if Holdfast has not changed anything yet. */
 export const isMaster = (node: HostNode): boolean =>
-  node.member === 'voter' && node.manifests.includes('kube-apiserver')
+  node.usesExternalEtcd ?? (node.member === 'voter' && node.manifests.includes('kube-apiserver'))
 
 /** The same node once it runs an apiserver and votes. */
 export const asMaster = (node: HostNode): HostNode => ({

@@ -48,7 +48,9 @@ export async function changeComponents(
   refuseLegacyAgents(targets.chosen, 'stop and start components')
   const run = () => changeInRounds(operation, targets, action, options)
   // Two concurrent commands could each stop a member. Starting is harmless, and must work without the state store.
-  return action === 'start' || options.force ? run() : withOperationLock(operation, targets.cluster, run)
+  if (action !== 'start' && !options.force) return withOperationLock(operation, targets.cluster, run)
+  await targets.agents.refuseReadOnly?.(targets.cluster)
+  return run()
 }
 
 /** Like `changeComponents`, for a caller that already holds the lock. */

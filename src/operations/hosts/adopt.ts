@@ -2,6 +2,7 @@ import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.t
 import { asStep, warn } from '../../base/events.ts'
 import { printable } from '../../base/printable.ts'
 import { connectTo, unreachableHostCache } from '../../clouds/ssh.ts'
+import { refuseExternalEtcd } from '../../control-plane/kubeadm/host/external-etcd.ts'
 import { type HostFacts, readHostFacts } from '../../control-plane/kubeadm/host/facts.ts'
 import type { Revision } from '../../control-plane/kubeadm/host/revision.ts'
 import { clusterIn } from '../../control-plane/kubeadm/host/settings.ts'
@@ -51,7 +52,9 @@ export interface Adopted {
   cluster: string
   kubernetesVersion: string
   server: string
-  nodes: (Pick<HostNode, 'name' | 'address' | 'member' | 'unreachable'> & { isMaster: boolean })[]
+  nodes: (Pick<HostNode, 'name' | 'address' | 'member' | 'unreachable' | 'usesExternalEtcd'> & {
+    isMaster: boolean
+  })[]
   /** Why the API could not be used. The cluster's own spec was adopted as it is. */
   apiError?: string
 }
@@ -137,7 +140,7 @@ async function adoptNodes(
     cluster,
     mastersAmong(logins).length > 0 ? logins : [entry, ...logins],
     operation,
-  ).observe()
+  ).observe({ isReadOnly: true })
   const problems = adoptionProblems(observed)
   if (problems.some(({ severity }) => severity === 'error'))
     throw new InvalidInputError('Holdfast cannot manage this cluster', problems, 'Nothing was changed.')
@@ -159,7 +162,10 @@ async function adoptNodes(
     cluster,
     kubernetesVersion: observed.configuration.kubernetesVersion,
     server: observed.server,
-    nodes: observed.nodes.map((node) => ({ ...node, isMaster: node.member !== undefined })),
+    nodes: observed.nodes.map((node) => ({
+      ...node,
+      isMaster: node.usesExternalEtcd ?? node.member !== undefined,
+    })),
   }
 }
 
@@ -235,6 +241,7 @@ async function readEntry(
       },
     )
   }
+  await refuseExternalEtcd([host])
   await asStep(operation.report, 'renew', `Renew the certificates of ${host.name}`, async () => {
     await (await operation.hostsProvider()).agents.run(host, 'renew-certificates')
     // Without quorum, the apiserver never becomes ready.

@@ -3,6 +3,8 @@ import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.t
 import { warn } from '../../base/events.ts'
 import { isTooNew } from '../../base/format.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
+import { externalEtcdError, externalEtcdIn } from '../../control-plane/kubeadm/host/external-etcd.ts'
+import { masterFilesFormat } from '../../control-plane/kubeadm/manifests/master-files.ts'
 import { withVersion } from '../../spec/change.ts'
 import { minorOf, versionError, versionNumbers } from '../../spec/kubernetes-version.ts'
 import type { Declaration } from '../../spec/types.ts'
@@ -11,7 +13,7 @@ import { backupFolder, filesIn, findBackups } from '../../state/backups/folder.t
 import { openAsOperator } from '../../state/backups/operator.ts'
 import { backupPrivateKey, usesOtherKey } from '../../state/backups/operator-key.ts'
 import { isFromFuture } from '../../state/backups/retention.ts'
-import { type ClusterState, unsealState } from '../../state/backups/state.ts'
+import { type ClusterState, recordIn, unsealState } from '../../state/backups/state.ts'
 import type { BackupSource, BackupStore } from '../../state/backups/store.ts'
 import { readDeclared, refuseUnfinishedDeletion } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -71,6 +73,8 @@ export async function openLostCluster(operation: Operation, options: RestoreOpti
   }
   const privateKey = await backupPrivateKey(operation.home, options.keyFile)
   const then = await unsealState(sealed, backup, privateKey)
+  const master = masterFilesFormat.tryParse(recordIn(then, keys.masterFiles) ?? '', `Backup ${backup.id}`)
+  if (master && externalEtcdIn(master.pods, () => false)) throw externalEtcdError()
   // `verify` would trust a bucket's checksum, and damage would show only once the machines exist.
   await source.withSnapshot(backup, async () => {})
   const state = { ...then, ...(await newerKeys(operation, found.newer, privateKey)) }

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { readFile, stat, statfs } from 'node:fs/promises'
 import { networkInterfaces } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { readEtcdClientPki } from '../../../agent/etcd/client-pki.ts'
 import { readIfThere } from '../../../agent/files.ts'
 import { notTaken, type ScheduledBackup, withSnapshot } from '../../../agent/tasks/backup.ts'
 import { maxTaskMs } from '../../../agent/tasks/protocol.ts'
@@ -12,6 +13,7 @@ import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
 import { generationOf } from '../../../core/quorum/records.ts'
 import { recordBoundGroup } from '../../../kube/api/administrators.ts'
 import { fromKubeconfig } from '../../../kube/api/api.ts'
+import { etcdClient } from '../../../kube/etcd/client.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { flagIn, hostIn, versionIn } from '../../../kube/kubeadm/static-pod.ts'
 import { poolAmong } from '../../../spec/host-roles.ts'
@@ -29,6 +31,7 @@ import { inputsFormat } from '../../../state/store/settings.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import { passwordsIn } from '../fencing/controls.ts'
 import { certificateIn, namesIn } from '../host/certificates.ts'
+import { externalEtcdIn } from '../host/external-etcd.ts'
 import {
   backupsFolder,
   editsFile,
@@ -41,7 +44,7 @@ import { type AgentSettings, clusterIn } from '../host/settings.ts'
 import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.ts'
 import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
 import { snapshotKeyFile, snapshotKeyOf } from '../pki/snapshot-key.ts'
-import { clusterUuid, copyEtcdTools, ownMember, ownUrl } from './etcd.ts'
+import { clusterUuid, copyEtcdTools, ownUrl } from './etcd.ts'
 import { ownControls } from './fencing.ts'
 import { ownSettings, readFiles } from './files.ts'
 import { readApplied } from './settings-draft.ts'
@@ -52,16 +55,23 @@ export interface BackupRequest {
   settings?: AgentSettings
   /** The directory that the operator downloads a manual backup from. Unset for scheduled backups. */
   folder?: string
+  /** The member to back up, for external etcd. */
+  url?: string | undefined
 }
 
 /** Takes a verified snapshot of the local member, and encrypts it along with the files needed to rebuild a master. */
 export const takeBackup = (request: BackupRequest): Promise<ScheduledBackup> =>
   withHostLock(hostLockFile('backup'), { timeoutMs: maxTaskMs }, () => takeBackupLocked(request))
 
-async function takeBackupLocked({ settings: given, folder }: BackupRequest): Promise<ScheduledBackup> {
+async function takeBackupLocked({
+  settings: given,
+  folder,
+  url = ownUrl(),
+}: BackupRequest): Promise<ScheduledBackup> {
   const settings = given ?? (await ownSettings())
   const cluster = clusterIn(settings).metadata.name
   const pods = ownManifests()
+  const external = externalEtcdIn(pods, existsSync)?.files
   const manual = folder !== undefined
   const backups = withDestination(backupsInFolder(folder ?? backupsFolder), settings)
   const store = openMemoryStore()
@@ -74,13 +84,13 @@ async function takeBackupLocked({ settings: given, folder }: BackupRequest): Pro
     backups,
     store,
     publicPems: settings.backupKeys,
-    clusterKey: snapshotKeyOf(await readFile(snapshotKeyFile, 'utf8')),
+    ...(!external && { clusterKey: snapshotKeyOf(await readFile(snapshotKeyFile, 'utf8')) }),
   }
   makeFolder(stateFolder)
-  await copyEtcdTools()
+  if (!external) await copyEtcdTools()
   // Prune first, to free space on a full disk. An unreachable destination is reported below.
   if (!manual) await backups.prune(cluster).catch(() => {})
-  const client = await ownMember()
+  const client = etcdClient({ endpoints: [url], ...(await readEtcdClientPki(external)) })
   const evicted: string[] = []
   try {
     if (!manual) {
@@ -93,7 +103,7 @@ async function takeBackupLocked({ settings: given, folder }: BackupRequest): Pro
       for await (const { id } of evictBackups(folders, dbSizeBytes, { cluster, listCopies })) evicted.push(id)
     }
     const taken = await withSnapshot(
-      [{ client, url: ownUrl(), seat: settings.node }],
+      [{ client, url, external, seat: settings.node }],
       'main',
       async (snapshot, file) => {
         const at = new Date(settings.destination ? ownSecondMs(settings, Date.now()) : snapshot.takenAt)
@@ -166,6 +176,7 @@ async function readMasterFiles(name: string): Promise<MasterFiles> {
   const own = { name, host: localHost(), files: await listNeeded(localHost(), needs) }
   const { copies, blanks } = await compareFiles(needs, own)
   const served = certificateIn(await readIfThere(inKubernetes('pki/apiserver.crt')))
+  const shared = externalEtcdIn(pods, existsSync) ? clusterKeys.filter(existsSync) : clusterKeys
   const edits = await readFiles({ paths: editsPath ? [editsPath] : [] })
   return {
     name,
@@ -176,7 +187,7 @@ async function readMasterFiles(name: string): Promise<MasterFiles> {
     pods,
     certificateNames: served ? namesIn(served) : [],
     files: [
-      ...(await readFiles({ paths: [...clusterKeys, ...[keyHistoryFile].filter(existsSync), ...copies] })),
+      ...(await readFiles({ paths: [...shared, ...[keyHistoryFile].filter(existsSync), ...copies] })),
       ...blanks,
       ...edits.map((file) => ({ ...file, path: inheritedEditsFile })),
     ],

@@ -33,14 +33,16 @@ export async function checkHosts(
   const apiservers = new Map(access.masters.map((host) => [host.name, apiserverError(access, host)]))
   let observed: ObservedCluster
   try {
-    observed = await access.observe()
+    observed = await access.observe({ isReadOnly: true })
   } catch (error) {
     return [{ name: 'api', title: 'The API is reachable', ok: false, reason: messageOf(error) }]
   }
-  const masters = observed.nodes.filter(({ member }) => member)
-  const workers = observed.nodes.filter(({ member }) => !member)
+  const masters = observed.nodes.filter(({ member, usesExternalEtcd }) => member || usesExternalEtcd)
+  const workers = observed.nodes.filter((node) => !masters.includes(node))
   const serving = masters.filter(
-    (node) => !node.unreachable && !node.memberError && !node.stopped?.length && hasControlPlane(node),
+    (node) =>
+      !node.unreachable &&
+      (node.usesExternalEtcd || (!node.memberError && !node.stopped?.length && hasControlPlane(node))),
   )
   const unready = (await Promise.all(serving.map(({ name }) => apiservers.get(name) ?? []))).flat()
   const names = masters.map(({ name }) => name).join(', ')
@@ -51,6 +53,8 @@ export async function checkHosts(
     ? outcome(await sharedAddressErrors(access, observed, shared), shared)
     : await keptEndpoint(access, observed)
   const backups = check.recentBackups(observed, cluster)
+  // Holdfast could not apply the remedies to a cluster with external etcd.
+  const advises = isThorough && !observed.configuration.etcd?.external
   const outcomes: [name: string, title: string, found: CheckOutcome | undefined][] = [
     ['api', 'The API is reachable', passed(`through ${observed.server}`)],
     ['masters-ready', 'Masters are ready', outcome([...check.unreadyNodes(masters), ...unready], names)],
@@ -63,7 +67,7 @@ export async function checkHosts(
     [
       'pod-network-endpoint',
       'The pod network survives the loss of a master',
-      isThorough ? await podNetworkEndpoint(access, observed, cluster) : undefined,
+      advises ? await podNetworkEndpoint(access, observed, cluster) : undefined,
     ],
     ['stopped', 'All components are running', check.stoppedComponents(observed)],
     ['unfinished', 'No change is left unfinished', check.unfinished(observed)],
@@ -74,7 +78,7 @@ export async function checkHosts(
     [
       'off-site-backups',
       'Backups are copied off-site',
-      isThorough ? check.offSite(observed, cluster) : undefined,
+      advises ? check.offSite(observed, cluster) : undefined,
     ],
     ['certificates', 'No certificate expires within 30 days', check.certificates(observed)],
     ['agents', 'Agents are healthy', check.agents(observed)],

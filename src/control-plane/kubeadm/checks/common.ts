@@ -28,7 +28,7 @@ export async function commonChecks(
   const machines = hosts.map(
     (host): Machine => ({
       ...{ id: host.name, address: host.address, group: '', zone: hostsZone, bootedAt: '' },
-      role: 'member' in host && host.member ? 'master' : 'node',
+      role: 'manifests' in host && (host.member || host.usesExternalEtcd) ? 'master' : 'node',
       state: 'unreachable' in host && host.unreachable ? 'stopped' : 'running',
     }),
   )

@@ -30,7 +30,7 @@ export function etcdVoters({ etcd: view, nodes, facts }: ObservedCluster, asAppl
   const stopped: string[] = []
   const causes = new Map<string, string>()
   for (const { id, isLearner } of view.members) {
-    const node = nodes.find(({ memberId }) => memberId === id)
+    const node = nodes.find(({ memberId, usesExternalEtcd }) => memberId === id && !usesExternalEtcd)
     if (node?.stopped?.includes('etcd-main')) stopped.push(id)
     else if (node && !node.unreachable && !isLearner && !node.manifests.includes('etcd'))
       causes.set(id, `${node.name} lost its data`)
@@ -96,7 +96,9 @@ export function bridgeFilter({ facts }: ObservedCluster, { spec }: ClusterSpec):
  * The backup destination may be unreachable from the workstation, so this relies on the agents' reports. An agent
  * reports a failed upload, with the bucket URL, until its next backup. A leader with followers takes no backups.
  */
-export function recentBackups({ etcd, facts }: ObservedCluster, { spec }: ClusterSpec): CheckOutcome {
+export function recentBackups(observed: ObservedCluster, { spec }: ClusterSpec): CheckOutcome {
+  const { etcd, facts, configuration } = observed
+  if (configuration.etcd?.external) return passed('manual only, because etcd is external')
   const backingUp = etcd.statuses.flatMap(({ machine, status }) =>
     etcd.members.length === 1 || status?.leaderId !== status?.memberId ? machine.id : [],
   )
@@ -128,8 +130,10 @@ export function offSite({ facts }: ObservedCluster, { spec }: ClusterSpec): Chec
 }
 
 export function certificates({ nodes }: ObservedCluster): CheckOutcome {
-  const problems = nodes.flatMap(({ name, expiring }) =>
-    expiring.length > 0 ? `${name}: ${expiring.join(', ')}. ${runUpdate}` : [],
+  const problems = nodes.flatMap(({ name, expiring, usesExternalEtcd }) =>
+    expiring.length > 0
+      ? `${name}: ${expiring.join(', ')}. ${usesExternalEtcd ? 'Renew them with kubeadm' : runUpdate}`
+      : [],
   )
   return outcome(problems, 'none expires soon')
 }

@@ -19,6 +19,7 @@ import {
   quotaIn,
 } from '../../../kube/kubeadm/static-pod.ts'
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
+import { externalEtcdIn, memberCertificate } from '../host/external-etcd.ts'
 import { manifestPlaces, manifestsIn } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 
@@ -36,7 +37,7 @@ export interface Clients {
   /** A master's own apiserver. */
   apiserverOn(host: SshHost): Promise<KubeConnection>
   /** The members, according to the first one that responds. @throws HoldfastError `no-master` */
-  etcd(): Promise<EtcdAccess & { members: EtcdMember[]; clients: EtcdClients }>
+  etcd(): Promise<EtcdAccess & { members: EtcdMember[]; clients: EtcdClients; isExternal: boolean }>
 }
 
 export interface ClientOptions {
@@ -55,8 +56,8 @@ const headStartMs = 1_000
 const files = {
   admin: inKubernetes('admin.conf'),
   ca: inKubernetes('pki/etcd/ca.crt'),
-  cert: inKubernetes('pki/apiserver-etcd-client.crt'),
-  key: inKubernetes('pki/apiserver-etcd-client.key'),
+  clientCert: inKubernetes('pki/apiserver-etcd-client.crt'),
+  clientKey: inKubernetes('pki/apiserver-etcd-client.key'),
 }
 
 /** Other local users can reach the proxy too, so it allows only these ports, which require certificates. */
@@ -90,12 +91,16 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
   const filesOn = oncePerHost(async (host) => {
     const found = await readFiles(host, [
       ...Object.values(files),
+      memberCertificate,
       ...manifestPlaces('etcd'),
       ...manifestPlaces('kube-apiserver'),
     ])
     const manifests = manifestsIn(found)
     if (!manifests['kube-apiserver']) throw new Error('it has no apiserver')
-    return { manifests, text: (name: keyof typeof files): string => found.get(files[name]) ?? '' }
+    const external = externalEtcdIn(manifests, (path) => found.has(path))
+    const paths = { ...files, ...external?.files }
+    const texts = external ? await readFiles(host, Object.values(paths)) : found
+    return { manifests, external, text: (name: keyof typeof files): string => texts.get(paths[name]) ?? '' }
   })
 
   const apiserverOn = oncePerHost(async (host): Promise<KubeConnection> => {
@@ -145,20 +150,38 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
 
   let etcdProxy: Promise<string> | undefined
   const etcdOn = oncePerHost(async (host) => {
-    const { manifests, text } = await filesOn(host)
-    const address = hostIn(flagIn(manifests, 'etcd', 'advertise-client-urls'))
-    owners.set(address, host)
+    const { manifests, external, text } = await filesOn(host)
+    const other = external?.urls.find((url) => !/^https:.*:2379\/?$/.test(url))
+    if (other) throw new Error(`its etcd is at ${other}, but Holdfast needs TLS on port 2379`)
+    const own = hostIn(flagIn(manifests, 'etcd', 'advertise-client-urls'))
+    owners.set(external ? (flagIn(manifests, 'kube-apiserver', 'advertise-address') ?? '') : own, host)
     etcdProxy ??= connectProxy(async (to, port) =>
       port === ports.etcd.main.client ? relayTo(to, port, owners.get(to), masters) : undefined,
     )
-    const identity = { ca: text('ca'), cert: text('cert'), key: text('key'), proxy: await etcdProxy }
-    return { address, quotaBytes: quotaIn(manifests), identity, clients: etcdClients(identity, timeoutMs) }
+    const identity = {
+      ca: text('ca'),
+      cert: text('clientCert'),
+      key: text('clientKey'),
+      proxy: await etcdProxy,
+    }
+    return {
+      addresses: external?.urls.map(hostIn) ?? [own],
+      isExternal: external !== undefined,
+      quotaBytes: quotaIn(manifests),
+      identity,
+      clients: etcdClients(identity, timeoutMs),
+    }
   })
 
   const listMembers = (linearizable: boolean) =>
     first(async (host) => {
-      const { address, ...access } = await etcdOn(host)
-      const { members } = await access.clients.of({ address }, 'main').memberList({ linearizable })
+      const { addresses, ...access } = await etcdOn(host)
+      const asked = addresses.map((address) =>
+        access.clients.of({ address }, 'main').memberList({ linearizable }),
+      )
+      const { members } = await Promise.any(asked).catch(({ errors }: AggregateError) =>
+        Promise.reject(errors[0]),
+      )
       return { ...access, members }
     })
 

@@ -20,9 +20,9 @@ import {
 } from '../../../state/backups/backup.ts'
 import { backupFolder } from '../../../state/backups/folder.ts'
 import { type BackupStore, refuseDamagedFile } from '../../../state/backups/store.ts'
+import type { BackupRequest } from '../agent/backup.ts'
 import { backupsFolder, stateFolder } from '../host/paths.ts'
 import { parsePrinted, printing, readFiles } from '../host/read-files.ts'
-import type { AgentSettings } from '../host/settings.ts'
 import type { StepContext } from '../steps/step-context.ts'
 
 /** A backup on a master's disk. */
@@ -156,10 +156,10 @@ export async function fetchNewBackup(
   { agents }: StepContext,
   home: Pick<Home, 'dir'>,
   host: Host,
-  settings: AgentSettings,
+  request: BackupRequest,
 ): Promise<Backup> {
   await host.run(['find', outbox, '-type', 'f', '-mmin', '+1440', '-delete']).catch(() => {})
-  const backup = await agents.run(host, 'backup', { settings, folder: outbox })
+  const backup = await agents.run(host, 'backup', { ...request, folder: outbox })
   const found = { backup, host, folder: `${outbox}/${backup.cluster}/${backup.uuid}`, hasState: true }
   try {
     const state = await stateOf(found)

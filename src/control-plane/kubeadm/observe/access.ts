@@ -14,7 +14,8 @@ export interface Access extends Clients {
   hostOf(name: string, address: string): SshHost
   /** The declared masters and spares. Any of them may be a master now. */
   masters: readonly SshHost[]
-  observe(): Promise<ObservedCluster>
+  /** @throws HoldfastError `cluster-not-supported` for external etcd, unless the caller plans no changes */
+  observe(options?: { isReadOnly: boolean }): Promise<ObservedCluster>
 }
 
 export interface AccessOptions extends SshOptions {
@@ -44,6 +45,7 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
     ...clients,
     hostOf,
     masters,
-    observe: () => observeCluster({ ...clients, hostOf, cluster, pool, failsFast, hasBalancer }),
+    observe: (asked) =>
+      observeCluster({ ...clients, ...asked, hostOf, cluster, pool, failsFast, hasBalancer }),
   }
 }

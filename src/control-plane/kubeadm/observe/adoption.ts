@@ -11,13 +11,14 @@ import {
   type HostSpec,
   hostsZone,
 } from '../../../spec/types.ts'
+import { externalEtcdError } from '../host/external-etcd.ts'
 import { type AgentSettings, clusterIn } from '../host/settings.ts'
 import type { ObservedCluster } from './observe.ts'
 
 /** kubeadm introduced its current format, v1beta4, one release earlier. */
 const oldestVersion = '1.32.0'
 
-export function adoptionProblems({ version, facts, nodes }: ObservedCluster): Problem[] {
+export function adoptionProblems({ version, facts, nodes, configuration }: ObservedCluster): Problem[] {
   const problems: Problem[] = []
   if (compareVersions(version, oldestVersion) < 0)
     problems.push(
@@ -27,7 +28,8 @@ export function adoptionProblems({ version, facts, nodes }: ObservedCluster): Pr
         'Upgrade it with `kubeadm upgrade` first.',
       ),
     )
-  for (const { name } of nodes.filter(isMaster)) {
+  const external = configuration.etcd?.external ? externalEtcdError() : undefined
+  for (const { name } of external ? [] : nodes.filter(isMaster)) {
     const missing = ['pki/ca.key', 'pki/etcd/ca.key', 'pki/front-proxy-ca.key', 'pki/sa.key'].filter(
       (file) => !facts.get(name)?.files.includes(file),
     )
@@ -48,7 +50,8 @@ export function adoptionProblems({ version, facts, nodes }: ObservedCluster): Pr
         'Start kubelet on the master, so that it registers its node.',
       ),
     )
-  problems.push(...kubesprayProblems({ facts }, 'warning'))
+  if (external) problems.push(warning('cluster', external.message, external.remedy))
+  else problems.push(...kubesprayProblems({ facts }, 'warning'))
   for (const { name, unreachable, sshRemedy = '' } of nodes)
     if (unreachable)
       problems.push(

@@ -21,6 +21,7 @@ import { apiPortIn, dataFolderIn, flagIn, hostIn, type Manifests } from '../../.
 import { isInRange, sharesNetwork, tryRange } from '../../../spec/cidr.ts'
 import { gatewayIn, noRedirectMark } from '../balancer/gateway.ts'
 import type { Clients } from '../connect/clients.ts'
+import { externalEtcdError } from '../host/external-etcd.ts'
 import { addressesOf, type HostFacts, readHostFacts } from '../host/facts.ts'
 import { addressIn } from '../host/hosts-file.ts'
 import { originalEtcdManifest } from '../host/paths.ts'
@@ -54,6 +55,7 @@ export interface ObserveOptions extends Pick<Clients, 'readApi' | 'etcd'> {
   hasBalancer: boolean
   /** Skips the SSH timeout for hosts that etcd or Kubernetes already considers down. */
   failsFast: boolean
+  isReadOnly?: boolean
 }
 
 export const configMapPath = (name: string): string =>
@@ -66,7 +68,8 @@ const minimumWaitMs = 3_000
 
 /** @throws HoldfastError `cluster-not-supported`, `no-master` */
 export async function observeCluster(options: ObserveOptions): Promise<ObservedCluster> {
-  const viewing = options.etcd().then(({ clients, masters }) => viewEtcd(clients, masters, 'main'))
+  const connecting = options.etcd()
+  const viewing = connecting.then(({ clients, masters }) => viewEtcd(clients, masters, 'main'))
   const minimumWait = sleep(minimumWaitMs, undefined, { ref: false })
   viewing.catch(() => {})
   const [objects, kubeadm, info, proxy] = await options.readApi((api) =>
@@ -78,7 +81,10 @@ export async function observeCluster(options: ObserveOptions): Promise<ObservedC
     ]),
   )
   const configuration = parseClusterConfiguration(kubeadm['ClusterConfiguration'])
-  if (configuration.etcd?.external) throw externalEtcd()
+  if (configuration.etcd?.external) {
+    if (!options.isReadOnly) throw externalEtcdError()
+    if (!(await connecting).isExternal) throw ambiguousEtcd()
+  }
   const asked = objects.map((object) => askHost(options, object))
   const downIn = (view: EtcdView): boolean[] => objects.map((object) => isDown(object, view))
   const answers = await (options.failsFast
@@ -123,10 +129,15 @@ function inPool(node: HostNode, facts: ObservedCluster['facts']): HostNode {
   }
 }
 
-const externalEtcd = (): HoldfastError =>
-  new HoldfastError('cluster-not-supported', "The cluster's etcd was not set up by kubeadm", {
-    remedy: 'Holdfast can only manage etcd that runs as a kubeadm static pod.',
-  })
+/** With the API down, a recovery would mistake such an etcd for kubeadm's. */
+const ambiguousEtcd = (): HoldfastError =>
+  new HoldfastError(
+    'cluster-not-supported',
+    "The cluster's etcd is external, but uses kubeadm's file names",
+    {
+      remedy: 'Keep its manifest and certificates out of /etc/kubernetes on the masters.',
+    },
+  )
 
 const isDown = (object: Node, { statuses }: EtcdView): boolean =>
   whyNotReady(object) !== undefined ||
@@ -175,7 +186,9 @@ export function describeCluster(
     hosts.map(({ object }) => nameOf(object)),
     facts,
   )
-  const nodes = hosts.map((host) => describeNode(host, etcd, chosen.name))
+  const nodes = hosts.map((host) =>
+    (configuration.etcd?.external ? describeExternal : describeNode)(host, etcd, chosen.name),
+  )
   const existing = hasBalancer ? undefined : existingEndpoint(cluster, configuration, chosen, nodes, facts)
   const endpoint = { ...chosen, ...(existing && { existing }) }
   const url = urlOf(endpoint)
@@ -240,6 +253,14 @@ function describeNode({ object, answer, remedy }: AskedHost, etcd: EtcdView, end
     ...(problem && { memberError: problem }),
     ...(endpointAddress && { endpointAddress }),
   }
+}
+
+/** External etcd may run on workers or outside the cluster, so a member does not make a node a master. */
+function describeExternal(host: AskedHost, etcd: EtcdView, endpoint: string): HostNode {
+  const node = describeNode(host, etcd, endpoint)
+  return node.manifests.includes('kube-apiserver') || marksOf(host.object, true).isMarked
+    ? { ...node, usesExternalEtcd: true }
+    : describeNode(host, { members: [], statuses: [] }, endpoint)
 }
 
 /** What `prepare-masters` creates last. */
