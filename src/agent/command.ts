@@ -1,3 +1,4 @@
+import { existsSync, readFileSync } from 'node:fs'
 import { HostCommandError } from '../base/exec/host.ts'
 import { runProcess } from '../base/exec/run.ts'
 
@@ -6,6 +7,18 @@ export const etcdToolsFolder = '/opt/holdfast/etcd'
 
 /** PATH of everything the agent starts. */
 export const toolsPath = `${etcdToolsFolder}:/opt/holdfast/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin`
+
+/** Exists if SELinux is enforcing or permissive. */
+export const selinuxFile = '/sys/fs/selinux/enforce'
+
+/**
+ * Debian's SELinux policy runs the agent as `initrc_t`, and moves these tools to domains that may not inspect the
+ * sockets that Node uses as pipes. They would work, but every call would add denials to the audit log.
+ */
+const staysInOwnDomain = (file: string): boolean =>
+  ['ip', 'modprobe'].includes(file) &&
+  existsSync(selinuxFile) &&
+  readFileSync('/proc/self/attr/current', 'utf8').includes(':initrc_t:')
 
 /**
  * Runs a command on this machine and returns its standard output.
@@ -16,6 +29,7 @@ export async function command(
   args: readonly string[],
   options: { input?: string; timeoutMs?: number; env?: Record<string, string> } = {},
 ): Promise<string> {
+  if (staysInOwnDomain(file)) return command('runcon', ['--type=initrc_t', file, ...args], options)
   const { stdout, stderr, exitCode, timedOut } = await runProcess(file, args, {
     timeoutMs: options.timeoutMs ?? 60_000,
     maxOutputChars: 16 * 1024 * 1024,

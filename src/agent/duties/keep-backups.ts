@@ -10,7 +10,7 @@ import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
 import { recordEvent } from '../events/record.ts'
 import type { ScheduledBackup } from '../tasks/backup.ts'
-import { maxTaskMs, parseTaskResponse, taskNodeFlags } from '../tasks/protocol.ts'
+import { agentFiles, maxTaskMs, parseTaskResponse, taskNodeFlags } from '../tasks/protocol.ts'
 import { sleepUnlessAborted } from '../tick.ts'
 
 /** A starting cluster needs its CPUs for other things. */
@@ -86,7 +86,7 @@ export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number,
 export async function runInTransientUnit(task: string, question: object): Promise<unknown> {
   const input = JSON.stringify(question)
   const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']
-  const program = [process.execPath, ...taskNodeFlags, process.argv[1] ?? '', task]
+  const program = [agentFiles.node, ...taskNodeFlags, process.argv[1] ?? '', task]
   const answer = await command('systemd-run', [...unit, ...program], { input, timeoutMs: maxTaskMs })
   const parsed = parseTaskResponse(answer, task)
   if ('error' in parsed) throw new Error(parsed.error.message)

@@ -1,9 +1,11 @@
+import { selinuxFile } from '../../../agent/command.ts'
 import { agentFiles, invokeTask, maxTaskMs } from '../../../agent/tasks/protocol.ts'
 import { type Architecture, architecture } from '../../../assets/architecture.ts'
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import type { Software } from '../../../clouds/software.ts'
 import type { HostTasks } from '../agent/tasks.ts'
+import { wrapNode } from '../host/node-wrapper.ts'
 import { installedFile } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 
@@ -34,11 +36,12 @@ export function openAgents(
     const [node, agent, found] = await Promise.all([
       software.node(host),
       bundle(),
-      readFiles(host, [installedFile]),
+      readFiles(host, [installedFile, selinuxFile]),
     ])
     const [hasNode, hasAgent] = (found.get(installedFile) ?? '').split(/\s/)
     if (hasNode === node.sha256 && hasAgent === agent.sha256) return
     if (hasNode !== node.sha256) await host.upload(await node.path(), agentFiles.node, { mode: 0o755 })
+    if (found.has(selinuxFile)) await wrapNode(host)
     await host.upload(agent.path, agentFiles.bundle, { mode: 0o644 })
     await invokeTask(host, 'hello', null, taskTimeoutMs).catch((error: unknown) => {
       throw new HoldfastError(

@@ -15,6 +15,7 @@ import { readInputs, textsOf } from '../../../state/store/settings.ts'
 import { removeUnits } from '../balancer/rooted-service.ts'
 import { controlsFileFor, controlsOf } from '../fencing/controls.ts'
 import { desiredAgentSettings, settingsFor } from '../host/agent-settings.ts'
+import { wrappedNodeFolder } from '../host/node-wrapper.ts'
 import {
   agentUnit,
   frozenNetwork,
@@ -169,6 +170,7 @@ export async function removeAgent({ agents }: Pick<StepContext, 'agents'>, host:
       memberFile,
       powerFile,
       agentFiles.node,
+      wrappedNodeFolder,
       agentFiles.bundle,
       etcdToolsFolder,
       legacy.script,

@@ -2,6 +2,7 @@ import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
+import { agentFiles } from '../../../agent/tasks/protocol.ts'
 import { HoldfastError, hasCode, messageOf, succeeds } from '../../../base/errors.ts'
 import { makeFolder, readIfThere, writeDurably } from '../../../base/system/files.ts'
 import { until } from '../../../base/until.ts'
@@ -26,7 +27,7 @@ export async function startFault(order: FaultRequest): Promise<{ agoMs: number }
   await stopFault()
   makeFolder(faultFiles.folder)
   await writeDurably(orderFile, JSON.stringify(order))
-  const self = [process.execPath, faultFiles.program]
+  const self = [agentFiles.node, faultFiles.program]
   await command('systemd-run', [
     `--unit=${faultUnit}`,
     '--collect',
