@@ -2,36 +2,25 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { bundleAgent } from '../../../src/assets/agent-bundle.ts'
-import { installMissing } from '../../../src/assets/host-packages.ts'
-import { silent } from '../../../src/base/events.ts'
 import { onHost } from '../../e2e/support/debian-13.ts'
 import { mustRun } from '../../e2e/support/holdfast.ts'
 import { changedSettings, printSettings } from '../../e2e/support/kernel-settings.ts'
 import { base, home, project } from '../../e2e/support/place.ts'
-import { buildVirtualMachine, runInVirtualMachine } from '../../e2e/support/virtual-machine.ts'
+import { buildVirtualMachine, installQemu, runInVirtualMachine } from '../../e2e/support/virtual-machine.ts'
 
 /** A folder in which the disk and the logs stay. Its disk keeps the code that it was built with. */
 const kept = process.env['HOLDFAST_TEST_VM']
 const dir = kept ?? join(base, 'vm')
-const runMs = 25 * 60_000
+const runMs = 45 * 60_000
 
-/**
- * The emulated processor is too slow for more than etcd. Its members are founded without kubelet and become pods
- * afterwards. Only then is it certain that kubelet has tried to change the kernel's settings. `drill` needs the API, so
- * the job calls the program of its faults itself.
- */
+/** The job calls the program of the drills' faults itself, to look at the machine while each fault lasts. */
 const job = readFileSync(join(import.meta.dirname, 'job.sh'), 'utf8')
 
 let read: (name: string) => Promise<string>
 
 beforeAll(
   async () => {
-    const qemu = {
-      tool: 'qemu-system-x86_64',
-      package: 'qemu-system-x86',
-      reason: 'runs the virtual machine',
-    }
-    await installMissing({ report: silent, wanted: [qemu] })
+    await installQemu()
     await mustRun(['assets', 'fetch'])
     if (!existsSync(join(dir, 'initrd.img'))) await buildVirtualMachine(dir, home().cache)
     const faults = await bundleAgent(join(project, 'src/features/drills/faults/main.ts'), home().cache)
@@ -56,6 +45,11 @@ test('both etcd clusters form on a kernel with cgroup v2 and AppArmor', async ()
   expect((await read('groups')).match(/^0::\/system\.slice\/hf-.*\.scope\/.*kubepods.*$/gm)).toHaveLength(2)
   expect(await read('kernel.log')).toContain('AppArmor')
   expect(await read('kernel.log')).not.toContain('apparmor="DENIED"')
+})
+
+test('the apiserver runs with the systemd cgroup driver, and the cluster passes validate', async () => {
+  expect(await read('apiserver')).toMatch(/^0::.*\/kubepods\.slice\/.*\/cri-containerd-\w+\.scope\n$/)
+  expect(await read('validated')).toContain('Cluster try is ready')
 })
 
 test('up changes only the kernel settings that the documentation lists', async () => {

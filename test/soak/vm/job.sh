@@ -12,17 +12,18 @@ states() { ps -o state= -o comm= -C etcd,kubelet,containerd,systemd-journal; }
 trap 'sudo dmesg >/share/kernel.log' EXIT
 sh /share/settings.sh >/share/before
 { stat --file-system --format=%T /sys/fs/cgroup; cat /sys/module/apparmor/parameters/enabled; } >/share/system
-sudo ./holdfast up try --masters 1 --workers 0 --wait 30m &
-up=$!
-until [ "$(pods | wc -l)" = 2 ] || [ ! -e /proc/$up ]; do sleep 5; done
-sudo sh -c "grep -l formed $home/store/try/etcd/*/genesis.json" >/share/formed || sudo cat "$home/local/cloud.log"
+sudo ./holdfast up try --masters 1 --workers 0
+say up
+# kube-proxy requests no CPU, so it writes its first rules only when the rest has started.
+until inside nft list map ip kube-proxy service-ips 2>/dev/null | grep -q kube-dns; do sleep 2; done
+sudo ./holdfast validate cluster try --wait 2m | tee /share/validated
+cat "/proc/$(pgrep -x kube-apiserver)/cgroup" >/share/apiserver
+sudo sh -c "grep -l formed $home/store/try/etcd/*/genesis.json" >/share/formed
 sh /share/settings.sh >/share/after
 pods >/share/groups
-sudo pkill -INT -P $up
-say 'etcd runs in pods'
+say validated
 
 inside sh -c 'cat >/run/holdfast-drill.cjs' </share/fault.cjs
-until inside ss -Hltn 'sport = :2379' | grep -q .; do sleep 2; done
 group=/sys/fs/cgroup$(cut -d: -f3 "/proc/$(pgrep -f '^etcd .*:2379')/cgroup")
 # Stands in for etcd under load: 60 writes to its volume from its control group.
 write() {
