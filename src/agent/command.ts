@@ -12,13 +12,11 @@ export const toolsPath = `${etcdToolsFolder}:/opt/holdfast/bin:/usr/local/sbin:/
 export const selinuxFile = '/sys/fs/selinux/enforce'
 
 /**
- * Debian's SELinux policy runs the agent as `initrc_t`, and moves these tools to domains that may not inspect the
- * sockets that Node uses as pipes. They would work, but every call would add denials to the audit log.
+ * Debian's SELinux policy runs the agent as `initrc_t`, and would move some tools to domains of their own. There,
+ * `systemd-notify` cannot reach systemd, and every `ip` logs denials for the sockets that Node uses as pipes.
  */
-const staysInOwnDomain = (file: string): boolean =>
-  ['ip', 'modprobe'].includes(file) &&
-  existsSync(selinuxFile) &&
-  readFileSync('/proc/self/attr/current', 'utf8').includes(':initrc_t:')
+const isInitrc =
+  existsSync(selinuxFile) && readFileSync('/proc/self/attr/current', 'utf8').includes(':initrc_t:')
 
 /**
  * Runs a command on this machine and returns its standard output.
@@ -29,8 +27,8 @@ export async function command(
   args: readonly string[],
   options: { input?: string; timeoutMs?: number; env?: Record<string, string> } = {},
 ): Promise<string> {
-  if (staysInOwnDomain(file)) return command('runcon', ['--type=initrc_t', file, ...args], options)
-  const { stdout, stderr, exitCode, timedOut } = await runProcess(file, args, {
+  const [program, words] = isInitrc ? ['runcon', ['--type=initrc_t', file, ...args]] : [file, args]
+  const { stdout, stderr, exitCode, timedOut } = await runProcess(program, words, {
     timeoutMs: options.timeoutMs ?? 60_000,
     maxOutputChars: 16 * 1024 * 1024,
     env: { PATH: toolsPath, HOME: '/root', LANG: 'C.UTF-8', ...options.env },

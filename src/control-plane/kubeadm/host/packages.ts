@@ -43,8 +43,12 @@ const dnf = [
 /**
  * Kubernetes has a package repository for each minor version, and so has CRI-O. Given directories, this prints
  * Kubernetes' as `FILE:/v1.36/deb`. The rest of a URL may contain a password.
+ * `grep -P` would log an SELinux denial for its JIT.
  */
-export const listRepositories = `grep -RsHoP --include='*.list' --include='*.sources' --include='*.repo' '^(?!.*cri-?o)[^#]*\\K/v1\\.\\d+/(deb|rpm)'`
+export const listRepositories = `repositories() {
+  grep -RsH --include='*.list' --include='*.sources' --include='*.repo' /v1 "$@" |
+    sed -nE 's@(\\.(list|sources|repo)):@\\1\\n@; /\\n.*cri-?o/d; s@\\n[^#]*(/v1\\.[0-9]+/(deb|rpm)).*@:\\1@p'
+}; repositories`
 
 /** The commands that switch the newest repository to this version's. Undefined if the layout is unknown. */
 function switchRepository(
