@@ -60,7 +60,8 @@ export function startQemu(dir: string, options: readonly string[], kernelOptions
   const words = [
     ...['-accel', 'tcg,thread=single,tb-size=1024', '-machine', 'q35', '-cpu', 'Nehalem', '-m', '4G'],
     ...['-display', 'none', '-vga', 'none', '-kernel', 'vmlinuz', '-initrd', 'initrd.img'],
-    ...['-append', `root=/dev/vda rw console=ttyS0 mitigations=off ${kernelOptions}`],
+    // With random addresses, QEMU translates a program again at every start, which takes three times as long.
+    ...['-append', `root=/dev/vda rw console=ttyS0 mitigations=off norandmaps ${kernelOptions}`],
     ...['-drive', 'file=disk.img,format=raw,if=virtio,snapshot=on', '-device', 'virtio-rng-pci'],
   ]
   return spawn('setpriv', ['--pdeathsig', 'KILL', 'qemu-system-x86_64', ...words, ...options], {
