@@ -18,7 +18,7 @@ import { keys } from '../../../state/store/keys.ts'
 import { readHostFacts } from '../host/facts.ts'
 import { kubeadmAddons } from '../host/installed.ts'
 import { withoutProxy } from '../host/login-proxy.ts'
-import { bootstrapMark, kubeadmFile, placeholderMark } from '../host/paths.ts'
+import { bootstrapMark, kubeadmFile, manifestsFolder, placeholderMark } from '../host/paths.ts'
 import { unpack } from '../host/unpack.ts'
 import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.ts'
 import { manifestsFor } from '../manifests/new-manifests.ts'
@@ -48,6 +48,7 @@ echo "$2  $1" | sha256sum --check --quiet`
 /** `kubeadm` is renamed last, so a host that has it has everything. */
 const startScript = `
 set -e
+mkdir -p ${manifestsFolder}
 sync -f /opt/holdfast
 systemctl daemon-reload
 systemctl enable --quiet holdfast-boot containerd kubelet
