@@ -47,7 +47,7 @@ export async function withFirewalld(
   role: keyof typeof documentedPorts = 'master',
 ): Promise<void> {
   const script = `
-firewall-offline-cmd "$@"
+for rule; do firewall-offline-cmd "$rule"; done
 firewall-offline-cmd --zone=trusted --add-source=${podCidr}
 systemctl enable --now --quiet firewalld
 firewall-cmd --state`

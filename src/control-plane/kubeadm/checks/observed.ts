@@ -18,9 +18,9 @@ import { rotateCommand, unfinishedRotation } from '../pki/rotation-record.ts'
 const runUpdate = 'Run `holdfast update cluster`'
 
 export const unreadyNodes = (nodes: readonly HostNode[]): string[] =>
-  nodes.flatMap(({ name, unreachable, notReady, stopped = [] }) => {
+  nodes.flatMap(({ name, unreachable, sshRemedy, notReady, stopped = [] }) => {
     if (unreachable)
-      return `${name}: ${unreachable}. If it is permanently lost, run \`holdfast host gone ${name}\` or \`holdfast host replace ${name} OTHER\``
+      return `${name}: ${unreachable}. ${sshRemedy ? `${sshRemedy} ` : ''}If it is permanently lost, run \`holdfast host gone ${name}\` or \`holdfast host replace ${name} OTHER\``
     const isMeant = stopped.includes('containerd') || stopped.includes('kubelet')
     return notReady && !isMeant ? `${name}: ${notReady}` : []
   })
