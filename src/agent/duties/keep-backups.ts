@@ -1,11 +1,11 @@
+import { existsSync } from 'node:fs'
 import { messageOf } from '../../base/errors.ts'
 import { backupIntervalMs } from '../../spec/backups.ts'
-import type { ClusterSpec } from '../../spec/types.ts'
-import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import { type ClusterSpec, ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import { parseStoredCluster } from '../../state/store/declarations.ts'
 import { keys } from '../../state/store/keys.ts'
-import { command } from '../command.ts'
+import { command, selinuxFile } from '../command.ts'
 import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
 import { recordEvent } from '../events/record.ts'
@@ -85,7 +85,9 @@ export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number,
 /** Runs a task in a low-priority transient unit, so it yields CPU to the control plane and is accounted separately. */
 export async function runInTransientUnit(task: string, question: object): Promise<unknown> {
   const input = JSON.stringify(question)
-  const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']
+  // `--pipe` passes the agent's sockets over D-Bus, which Red Hat's SELinux policy does not allow. A scope inherits them.
+  const mode = existsSync(selinuxFile) ? ['--scope'] : ['--pipe', '--wait']
+  const unit = ['--quiet', ...mode, '--collect', '--nice=10']
   const program = [agentFiles.node, ...taskNodeFlags, process.argv[1] ?? '', task]
   const answer = await command('systemd-run', [...unit, ...program], { input, timeoutMs: maxTaskMs })
   const parsed = parseTaskResponse(answer, task)

@@ -1,8 +1,5 @@
 import { expect, test } from 'vitest'
-import {
-  memberCertificate,
-  refuseExternalEtcd,
-} from '../../../src/control-plane/kubeadm/host/external-etcd.ts'
+import { memberMarks, refuseExternalEtcd } from '../../../src/control-plane/kubeadm/host/external-etcd.ts'
 import { parseHostFacts } from '../../../src/control-plane/kubeadm/host/facts.ts'
 import { adoptionProblems, declarationOf } from '../../../src/control-plane/kubeadm/observe/adoption.ts'
 import { describeCluster } from '../../../src/control-plane/kubeadm/observe/observe.ts'
@@ -16,9 +13,15 @@ const listing = apiserver({ 'etcd-servers': 'https://10.0.0.7:2379,https://10.0.
 const hostWith = (files) => ({ run: async () => ({ stdout: printed(files) }) })
 
 test('external etcd is refused even if other masters are down or reinstalled', async () => {
-  const masters = [{ run: () => new Promise(() => {}) }, hostWith({}), hostWith(listing)]
+  const masters = [{ run: () => Promise.reject(new Error('timed out')) }, hostWith({}), hostWith(listing)]
 
   await expect(refuseExternalEtcd(masters)).rejects.toMatchObject({ code: 'cluster-not-supported' })
+})
+
+test('one damaged master does not make etcd external', async () => {
+  const masters = [hostWith(listing), hostWith({ ...listing, [memberMarks[0]]: 'pem' })]
+
+  await expect(refuseExternalEtcd(masters)).resolves.toBeUndefined()
 })
 
 test.each([
@@ -27,7 +30,8 @@ test.each([
     'a master that lists all members',
     { ...listing, '/etc/kubernetes/manifests/etcd.yaml': manifest('etcd') },
   ],
-  ['such a master without its etcd manifest', { ...listing, [memberCertificate]: 'pem' }],
+  ['such a master without its etcd manifest', { ...listing, [memberMarks[0]]: 'pem' }],
+  ['a converted one without its etcd manifest and certificates', { ...listing, [memberMarks[1]]: 'unit' }],
   ['a master that lost all etcd files', apiserver()],
 ])('%s can be changed', async (_, files) => {
   await expect(refuseExternalEtcd([hostWith(files)])).resolves.toBeUndefined()

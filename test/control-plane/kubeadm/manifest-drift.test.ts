@@ -160,15 +160,6 @@ test('an upgrade is refused only if it would drop the key for Secrets', () => {
   expect(upgrade('--encryption-provider-config=/etc/kubernetes/pki/e')).toMatch(/^error/)
 })
 
-test('a proxy that only the login environment has is not to be added to the manifest', () => {
-  const rendered = edited('kube-apiserver', inContainer('env: [{name: https_proxy, value: "proxy:3128"}]'))
-
-  const said = compare('kube-apiserver', manifest('kube-apiserver'), rendered)
-
-  expect(said).toContain('/etc/environment')
-  expect(said).not.toContain('Add https_proxy')
-})
-
 test('an upgrade warns only about a proxy that it does not keep', () => {
   const proxy = inContainer('env: [{name: https_proxy, value: "proxy:3128"}]')
 

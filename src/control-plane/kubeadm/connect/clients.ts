@@ -19,7 +19,7 @@ import {
   quotaIn,
 } from '../../../kube/kubeadm/static-pod.ts'
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
-import { externalEtcdIn, memberCertificate } from '../host/external-etcd.ts'
+import { externalEtcdIn, memberMarks } from '../host/external-etcd.ts'
 import { manifestPlaces, manifestsIn } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 
@@ -91,7 +91,7 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
   const filesOn = oncePerHost(async (host) => {
     const found = await readFiles(host, [
       ...Object.values(files),
-      memberCertificate,
+      ...memberMarks,
       ...manifestPlaces('etcd'),
       ...manifestPlaces('kube-apiserver'),
     ])

@@ -12,6 +12,7 @@ set -ef
 umask 022
 archive=$1 root=$2 hidden=$3
 take() { dd bs=64K count="$1" iflag=fullblock,count_bytes status=none; }
+gzip -t <"$archive"
 gzip -dc "$archive" | while :; do
   header=$(take 512 | tr '\\0' ' ')
   [ \${#header} = 512 ] || { echo "$archive is truncated" >&2; exit 1; }

@@ -6,6 +6,7 @@ import {
   nodeConfiguration,
 } from '../../../kube/kubeadm/cluster-configuration.ts'
 import type { Component } from '../../../kube/kubeadm/static-pod.ts'
+import { withoutProxy } from '../host/login-proxy.ts'
 
 /** The text of a master's manifest, and what kubeadm would write there. */
 export interface ManifestPair {
@@ -36,7 +37,7 @@ export async function readManifests(
 ): Promise<ManifestPair[]> {
   const input = nodeConfiguration(configuration, identity)
   const { stdout } = await host
-    .run(['sh', '-c', script, 'sh', ...masterManifests], { input })
+    .run(['sh', '-c', script, 'sh', ...masterManifests], { input, env: withoutProxy })
     .catch((error: unknown) => {
       const stderr = error instanceof HostCommandError ? error.stderr.trim() : ''
       throw stderr ? new Error(stderr, { cause: error }) : error

@@ -81,7 +81,7 @@ function isHarmless(
 ): boolean {
   if (kind === 'image' && isUpgraded) return true
   // Holdfast's upgrade gives kubeadm these variables instead of the login's.
-  if (kind === 'variable' && isUpgraded && isProxyVariable(name) && component !== 'etcd') {
+  if (kind === 'variable' && live && isProxyVariable(name) && component !== 'etcd') {
     const scheduler = manifests.find((one) => one.component === 'kube-scheduler')
     return live === (scheduler && podSettings(scheduler.live, scheduler.component).variable.get(name))
   }
@@ -132,16 +132,13 @@ function remedyFor(found: readonly Difference[], component: Component, address: 
   const rest = found.filter((_, at) => !fields[at])
   const names = (some: readonly Difference[]) =>
     some.map(({ kind, name }) => (kind === 'flag' ? `--${name}` : name)).join(', ')
-  const isProxy = ({ kind, name }: Difference): boolean => kind === 'variable' && isProxyVariable(name)
-  const lacking = rest.filter((one) => one.live === undefined && !isProxy(one))
+  const lacking = rest.filter(({ live }) => live === undefined)
   const edited = rest.filter(({ live }) => live !== undefined)
   return [
     settable.length > 0 &&
       `Set the same values in ${settable.join(' and ')} with ${editCommand} before the next upgrade.`,
     lacking.length > 0 &&
       `Add ${names(lacking)} to the manifest, or remove it from kubeadm-config if it is set there.`,
-    found.some(isProxy) &&
-      'kubeadm copies proxy variables from the login environment, usually /etc/environment. On all masters, unset any that the control plane should not have.',
     edited.length > 0 &&
       `kubeadm-config cannot set ${names(edited)} like this for all masters: repeat the edit or patch on each master after an upgrade.`,
   ]
