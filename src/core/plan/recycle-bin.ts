@@ -1,0 +1,131 @@
+import { DURATION, durationMs } from '../../spec/repair.ts'
+
+/**
+ * The recycle bin retains a PersistentVolume whose reclaim policy was `Delete`, and restores that policy some time after
+ * its PVC is deleted. All of its state is on the PV.
+ */
+
+/**
+ * As a PV's label, the retention, such as `72h`: it marks `Retain` as Holdfast's and not the user's.
+ * As a label or annotation with the value `false`, it opts a PV, PVC or StorageClass out.
+ */
+export const recycleBinKey = 'holdfast.dev/recycle-bin'
+/** PV annotation: the deadline that replaces a missed one. */
+export const postponedKey = 'holdfast.dev/recycle-bin-postponed'
+
+/** A running agent meets every deadline within this time. */
+export const missedAfterMs = 600_000
+const longestPostponementMs = 24 * 3_600_000
+
+type Maybe<T> = { [K in keyof T]?: T[K] | undefined }
+type Metadata = Maybe<{
+  name: string
+  resourceVersion: string
+  deletionTimestamp: string
+  labels: Record<string, string | undefined>
+  annotations: Record<string, string | undefined>
+  ownerReferences: readonly { kind: string; name: string }[]
+}>
+
+/** The fields of a PersistentVolume that the recycle bin reads. */
+export type BinVolume = Maybe<{
+  metadata: Metadata
+  spec: Maybe<{
+    persistentVolumeReclaimPolicy: string
+    storageClassName: string
+    claimRef: Maybe<{ namespace: string; name: string; uid: string }>
+  }>
+  status: Maybe<{ phase: string; lastPhaseTransitionTime: string }>
+}>
+
+/** Callers pass `Date.parse`. */
+type ParseTime = (timestamp: string) => number
+
+const duration = new RegExp(DURATION)
+
+function markOf({ metadata }: BinVolume): string | undefined {
+  const mark = metadata?.labels?.[recycleBinKey]
+  return mark && duration.test(mark) ? mark : undefined
+}
+
+/** Whether its `Retain` policy is the recycle bin's. */
+export const isMarked = (volume: BinVolume): boolean =>
+  markOf(volume) !== undefined && volume.spec?.persistentVolumeReclaimPolicy === 'Retain'
+
+/** Whether its PVC is deleted. This includes a volume that a restore has reserved but not bound. */
+export const isInBin = (volume: BinVolume): boolean =>
+  isMarked(volume) && volume.status?.phase !== 'Bound' && volume.spec?.claimRef !== undefined
+
+/** A restore clears the UID first, and the phase follows later. */
+export const isExpiring = (volume: BinVolume): boolean =>
+  isMarked(volume) && volume.status?.phase === 'Released' && Boolean(volume.spec?.claimRef?.uid)
+
+/** When the volume leaves the bin, in milliseconds since the epoch. Undefined if its time is not running. */
+export function deadlineOf(volume: BinVolume, parseTime: ParseTime): number | undefined {
+  if (!isExpiring(volume)) return undefined
+  const releasedMs = parseTime(volume.status?.lastPhaseTransitionTime ?? '')
+  if (Number.isNaN(releasedMs)) return undefined
+  return Math.max(releasedMs + durationMs(markOf(volume) ?? ''), postponementOf(volume, parseTime))
+}
+
+const postponementOf = ({ metadata }: BinVolume, parseTime: ParseTime): number =>
+  parseTime(metadata?.annotations?.[postponedKey] ?? '') || 0
+
+export const optsOut = ({ metadata }: Maybe<{ metadata: Metadata }>): boolean =>
+  [metadata?.labels, metadata?.annotations].some((values) => values?.[recycleBinKey] === 'false')
+
+/**
+ * An ephemeral volume's PVC is named POD-VOLUME. The owner alone proves nothing: a StatefulSet that scales down with
+ * `whenScaled: Delete` also makes the pod the owner, of a PVC named TEMPLATE-POD.
+ */
+export const isEphemeral = ({ metadata }: Maybe<{ metadata: Metadata }>): boolean =>
+  (metadata?.ownerReferences ?? []).some(
+    ({ kind, name }) => kind === 'Pod' && metadata?.name?.startsWith(`${name}-`),
+  )
+
+export interface BinSituation {
+  /** Undefined if the recycle bin is off. */
+  retention: string | undefined
+  /** The PVC with the UID in `claimRef`. It is `excluded` if it is ephemeral, or if it or its class opts out. */
+  claim: 'included' | 'excluded' | 'missing'
+  nowMs: number
+  parseTime: ParseTime
+}
+
+export type BinAction =
+  | { kind: 'mark'; retention: string }
+  /** Both restore `Delete`: `unmark` for a volume in use, and `expire` for one that is then deleted. */
+  | { kind: 'unmark' | 'expire' }
+  /** Records that the user has taken over the policy, so that a later `Retain` is theirs. */
+  | { kind: 'opt-out' }
+  | { kind: 'set-release-time' | 'postpone'; toMs: number }
+
+/** The next change to a volume. Apply it only to the resourceVersion that it was decided for. */
+export function decideVolume(volume: BinVolume, situation: BinSituation): BinAction | undefined {
+  const { retention, claim } = situation
+  const [mark, policy] = [markOf(volume), volume.spec?.persistentVolumeReclaimPolicy]
+  if (volume.metadata?.deletionTimestamp) return undefined
+  if (mark && policy !== 'Retain') return { kind: 'opt-out' }
+  if (claim === 'missing') return isExpiring(volume) ? decideReleased(volume, situation) : undefined
+  if (volume.status?.phase !== 'Bound') return undefined
+  if (!retention || claim === 'excluded' || optsOut(volume)) return mark ? { kind: 'unmark' } : undefined
+  return (mark ? mark !== retention : policy === 'Delete') ? { kind: 'mark', retention } : undefined
+}
+
+/** No change of the cluster spec and no opt-out brings a deadline forward. */
+function decideReleased(
+  volume: BinVolume,
+  { retention, nowMs, parseTime }: BinSituation,
+): BinAction | undefined {
+  const keptMs = durationMs(markOf(volume) ?? '')
+  if (retention && durationMs(retention) > keptMs) return { kind: 'mark', retention }
+  const deadlineMs = deadlineOf(volume, parseTime)
+  if (deadlineMs === undefined) return { kind: 'set-release-time', toMs: nowMs }
+  const postpone = { kind: 'postpone', toMs: nowMs + Math.min(keptMs, longestPostponementMs) } as const
+  const isPostponed = deadlineMs === postponementOf(volume, parseTime)
+  // It was postponed by a clock that has since been set back.
+  if (isPostponed && deadlineMs > postpone.toMs + missedAfterMs) return postpone
+  if (nowMs < deadlineMs) return undefined
+  // A missed deadline may mean that a clock jumped, or that etcd was restored to a time before the volume was rescued.
+  return nowMs - deadlineMs > missedAfterMs && !isPostponed ? postpone : { kind: 'expire' }
+}
