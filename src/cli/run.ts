@@ -63,6 +63,7 @@ function usageError(error: CommanderError, position: Position): HoldfastError {
     [],
     remedyForOtherTool(error, position) ||
       suggestion ||
+      suggestOneTime(error, position) ||
       suggestSubcommand(error, position) ||
       'Add --help to see the commands and options.',
   )
@@ -77,6 +78,14 @@ function remedyForOtherTool(
   const isUnknown = option !== undefined || /^commander\.(unknownCommand|excessArguments)$/.test(code)
   const ofCommand = isUnknown && command.commands.length > 0 ? insteadOf([...path, ...operands]) : undefined
   return ofCommand ?? (option && insteadOfOption(path, option))
+}
+
+/** The shell splits an unquoted `2026-12-30 14:05` or `2h ago`. */
+function suggestOneTime({ code }: CommanderError, { path, operands }: Position): string | undefined {
+  const isTime = path[0] === 'backup' && operands.some((word) => /^(\d\d?:\d\d|ago$)/.test(word))
+  if (code !== 'commander.excessArguments' || !isTime) return undefined
+  const [, date = '2026-12-30', time = '14:05'] = /(\d{4}-\d\d-\d\d) (\d\S+)/.exec(operands.join(' ')) ?? []
+  return `Put the time in quotes, or write it as one word, such as ${date}T${time}.`
 }
 
 /** Suggests `validate cluster try` for `validate try`, but never a deletion. */

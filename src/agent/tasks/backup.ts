@@ -4,8 +4,9 @@ import { HoldfastError } from '../../base/errors.ts'
 import { sha256OfFile } from '../../base/exec/local.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import type { EtcdClient, EtcdStatus } from '../../kube/etcd/client.ts'
+import { indexFormat, indexSnapshot } from '../../kube/etcd/snapshot-index.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import { type Backup, backupId } from '../../state/backups/backup.ts'
+import { type Backup, backupId, type TakenBackup } from '../../state/backups/backup.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'
 import type { EtcdFiles } from '../etcd/client-pki.ts'
@@ -17,7 +18,7 @@ export interface ScheduledBackup extends Backup {
 }
 
 /** The backup metadata that comes from etcd itself. */
-export type Snapshot = Omit<Backup, 'cluster' | 'uuid' | 'generation' | 'kubernetesVersion' | 'manual'>
+export type Snapshot = Omit<TakenBackup, 'cluster' | 'uuid' | 'generation' | 'kubernetesVersion' | 'manual'>
 
 type Send = (file: string) => Promise<void> | undefined
 
@@ -45,6 +46,9 @@ export async function withSnapshot<T>(
   const file = join(folders.state, `backup-${etcd}.db`)
   try {
     const verified = await takeVerified(chosen, file, timeLimitMs(status.dbSizeBytes), send)
+    // The index only speeds up searches, so a backup is worth keeping without it.
+    const snapshotIndex =
+      etcd === 'main' ? await indexSnapshot(file).then(indexFormat.write, () => undefined) : undefined
     const at = new Date()
     const { raftTerm: term, raftAppliedIndex: index, version: etcdVersion } = status
     return await use(
@@ -57,6 +61,7 @@ export async function withSnapshot<T>(
         index,
         ...verified,
         etcdVersion,
+        snapshotIndex,
       },
       file,
     )

@@ -1,8 +1,10 @@
+import { stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { exitCodes } from '../../base/error-codes.ts'
 import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
 import type { OpenSnapshot } from '../../features/snapshots/open/open.ts'
 import type { Sides } from '../../features/snapshots/restore.ts'
+import type { Choice } from '../../features/snapshots/snapshot.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { Cluster, Operation } from '../../operations/operation.ts'
 import type { CliCommand } from '../command.ts'
@@ -33,11 +35,12 @@ interface RestoreOptions extends CompareOptions {
 
 const examples = `
 BACKUP is an ID, \`latest\`, a time (the last backup before it), or an \`etcdctl snapshot save\` file.
+Without it, diff and restore use the newest backup that has the namespace or objects.
 
 Examples:
   holdfast backup kubectl 14:05 -- get secrets -n shop
-  holdfast backup diff latest --namespace shop
-  holdfast backup restore latest --namespace shop --yes
+  holdfast backup diff 2026-12-30T14:05 --namespace shop
+  holdfast backup restore --namespace shop --yes
   holdfast backup restore etcd.db --object secret/db -n shop --overwrite --context prod`
 
 /** Admission webhooks can be slow. */
@@ -69,16 +72,16 @@ export function registerBackupContents(backup: CliCommand, cli: Cli): void {
   reading('kubectl <BACKUP> <ARGUMENTS...>', 'Query a backup with kubectl. Arguments follow `--`.').run(
     (options: SnapshotOptions, word: string, words: string[]) => kubectl(cli, options, word, words),
   )
-  comparing('diff <BACKUP>', 'Show what was deleted, changed or added in a namespace since a backup.')
+  comparing('diff [BACKUP]', 'Show what was deleted, changed or added in a namespace since a backup.')
     .option('--show-secrets', 'show the values of Secrets')
-    .run((options: CompareOptions & { showSecrets?: boolean }, word: string) => diff(cli, options, word))
-  comparing('restore <BACKUP>', 'Restore a namespace or some of its objects. Without --yes, show the plan.')
+    .run((options: CompareOptions & { showSecrets?: boolean }, word?: string) => diff(cli, options, word))
+  comparing('restore [BACKUP]', 'Restore a namespace or some of its objects. Without --yes, show the plan.')
     .addOption(listOption('--object <names>', 'only these objects and what they own, such as secret/db'))
     .option('--as <namespace>', 'restore into another namespace, without the volumes and addresses')
     .option('--overwrite', 'overwrite existing objects')
     .option('--empty-volumes', 'create empty volumes for PVCs whose volumes cannot be rebound')
     .option('-y, --yes', 'apply the plan')
-    .run((options: RestoreOptions, word: string) => restore(cli, options, word))
+    .run((options: RestoreOptions, word?: string) => restore(cli, options, word))
 }
 
 async function kubectl(cli: Cli, options: SnapshotOptions, word: string, words: string[]): Promise<void> {
@@ -86,7 +89,7 @@ async function kubectl(cli: Cli, options: SnapshotOptions, word: string, words: 
     import('../../operations/access/kubectl.ts'),
     import('../../operations/access/proxy.ts'),
   ])
-  const { past, program } = await withSnapshot(cli, options, word, async (operation, { open }) => {
+  const { past, program } = await withSnapshot(cli, options, { word }, async (operation, { open }) => {
     const opened = await open()
     return { past: opened, program: await kubectlOfVersion(operation, opened.kubernetesVersion) }
   })
@@ -103,22 +106,24 @@ async function kubectl(cli: Cli, options: SnapshotOptions, word: string, words: 
 async function diff(
   cli: Cli,
   options: CompareOptions & { showSecrets?: boolean },
-  word: string,
+  word: string | undefined,
 ): Promise<void> {
   const namespace = checkedNamespace(options.namespace, '--namespace', 'Add --namespace.')
   const [{ diffWithSnapshot }, { diffText }] = await Promise.all([
     import('../../features/snapshots/restore.ts'),
     import('../show-snapshot.ts'),
   ])
-  const { snapshot, ...found } = await withSides(cli, options, word, async (_, sides, title) => ({
-    snapshot: title,
+  const choice = { word, wanted: { namespace, objects: [] } }
+  const found = await withSides(cli, options, choice, async (_, sides, source) => ({
+    ...source,
+    namespace,
     ...(await diffWithSnapshot(sides, namespace, !!options.showSecrets)),
   }))
-  printResult(cli, options, { snapshot, namespace, ...found }, diffText(snapshot, namespace, found))
+  printResult(cli, options, found, diffText(await titleOf(found), namespace, found))
   if (found.unreadable.length > 0) cli.exitCode = exitCodes.unknown
 }
 
-async function restore(cli: Cli, options: RestoreOptions, word: string): Promise<void> {
+async function restore(cli: Cli, options: RestoreOptions, word: string | undefined): Promise<void> {
   const remedy = 'Add --namespace. To roll back the whole cluster, use `holdfast etcd restore`.'
   const scope = {
     namespace: checkedNamespace(options.namespace, '--namespace', remedy),
@@ -132,13 +137,13 @@ async function restore(cli: Cli, options: RestoreOptions, word: string): Promise
     import('../../features/snapshots/restore.ts'),
     import('../show-snapshot.ts'),
   ])
-  const result = await withSides(cli, options, word, async (operation, sides, title) => ({
-    snapshot: title,
+  const result = await withSides(cli, options, { word, wanted: scope }, async (operation, sides, source) => ({
+    ...source,
     namespace: scope.as ?? scope.namespace,
     done: scope.yes,
     objects: await restoreFromSnapshot(operation, sides, scope),
   }))
-  printResult(cli, options, result, restoreText(result.snapshot, result.objects, result.done))
+  printResult(cli, options, result, restoreText(await titleOf(result), result.objects, result.done))
   if (result.objects.some(({ error }) => error !== undefined)) cli.exitCode = exitCodes.failed
 }
 
@@ -152,8 +157,18 @@ function checkedNamespace(name: string | undefined, flag: string, remedy: string
   )
 }
 
+interface Source {
+  snapshot: string
+  takenAt?: string | undefined
+}
+
+async function titleOf({ snapshot, takenAt }: Source): Promise<string> {
+  const { whenTaken } = await import('../../features/snapshots/choose-backup.ts')
+  return takenAt ? `${snapshot}, ${whenTaken(takenAt)}` : snapshot
+}
+
 interface Chosen {
-  title: string
+  source: Source
   /** Set only if BACKUP is one of its backups, or if `--cluster` selects it. */
   cluster: Cluster | undefined
   open(): Promise<OpenSnapshot>
@@ -162,7 +177,7 @@ interface Chosen {
 async function withSnapshot<T>(
   cli: Cli,
   options: SnapshotOptions,
-  word: string,
+  choice: Choice,
   action: (operation: Operation, chosen: Chosen) => Promise<T>,
 ): Promise<T> {
   const [
@@ -180,26 +195,27 @@ async function withSnapshot<T>(
     file === undefined ? undefined : resolve(cli.io.cwd, file)
   const [keyFile, encryptionFile] = [pathOf(options.key), pathOf(options.encryptionConfig)]
   const encryption = encryptionFile === undefined ? undefined : await readEncryption(encryptionFile)
-  const file = isBackupReference(word)
-    ? undefined
-    : await snapshotInFile(resolve(cli.io.cwd, word), encryption)
+  const { word = 'latest' } = choice
+  const path = resolve(cli.io.cwd, word)
+  const isFile = (await stat(path).catch(() => undefined))?.isFile()
+  const file = isBackupReference(word, { isFile }) ? undefined : await snapshotInFile(path, encryption)
   const isPlainFile = file !== undefined && options.name === undefined
   const needsMaster = options.on !== undefined || process.platform !== 'linux'
   if (isPlainFile && options.on === undefined) {
     if (needsMaster) throw needsLinux()
     return cli.operate(options, (operation) =>
       action(operation, {
-        title: file.title,
+        source: { snapshot: file.title },
         cluster: undefined,
         open: () => openSnapshot(operation, file, undefined),
       }),
     )
   }
   return cli.operateOn(options, await cli.clusterName(undefined, options), async (operation, cluster) => {
-    const snapshot = file ?? (await snapshotOfCluster(operation, cluster, word, { keyFile, encryption }))
+    const snapshot = file ?? (await snapshotOfCluster(operation, cluster, choice, { keyFile, encryption }))
     const master = needsMaster ? await chooseMaster(cluster, options.on) : undefined
     return action(operation, {
-      title: snapshot.title,
+      source: { snapshot: snapshot.title, takenAt: snapshot.takenAt },
       cluster: isPlainFile ? undefined : cluster,
       open: () => openSnapshot(operation, snapshot, master),
     })
@@ -216,20 +232,33 @@ const needsLinux = (): HoldfastError =>
 function withSides<T>(
   cli: Cli,
   options: CompareOptions,
-  word: string,
-  action: (operation: Operation, sides: Sides, title: string) => Promise<T>,
+  choice: Choice,
+  action: (operation: Operation, sides: Sides, source: Source) => Promise<T>,
 ): Promise<T> {
-  return withSnapshot(cli, options, word, async (operation, { title, cluster, open }) => {
+  return withSnapshot(cli, options, choice, async (operation, { source, cluster, open }) => {
     const { withAdminApi } = await import('../../operations/access/admin-entry.ts')
     async function withLive(live: KubeApi): Promise<T> {
       const past = await open()
       const sides = { past, live, allowsOtherCluster: !!options.otherCluster }
-      return action(operation, sides, title).finally(past.release)
+      const couldSearch = choice.word !== undefined && source.takenAt !== undefined
+      return action(operation, sides, source)
+        .catch((error: unknown) => Promise.reject(couldSearch ? suggestSearch(error) : error))
+        .finally(past.release)
     }
     if (cluster && options.kubeconfig === undefined && options.context === undefined)
       return withAdminApi(cluster, withLive, liveLimits)
     const live = await usersApi(cli, options)
     return withLive(live).finally(live.close)
+  })
+}
+
+/** Adds a remedy if the specified backup was taken during or after the deletion. */
+function suggestSearch(error: unknown): unknown {
+  if (!(error instanceof HoldfastError) || !error.message.startsWith('The snapshot')) return error
+  const { code, message, remedy = '' } = error
+  if (code !== 'object-not-found' && code !== 'namespace-terminating') return error
+  return new HoldfastError(code, message, {
+    remedy: `Omit the BACKUP argument to use the newest backup that has it. ${remedy}`,
   })
 }
 

@@ -166,7 +166,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       return host
     },
     followMarks: async (machineId) => agents.run(await cloud.host(machineId), 'follow-marks'),
-    backups: async (cluster) => backupsOfHosts(home, await mastersOf(cluster)),
+    backups: async (cluster) => backupsOfHosts(home, await mastersOf(cluster), report),
     repairs: (cluster) => fetchRepairs(healingOf(cluster.spec) ? access(cluster).masters : []),
     events: async (cluster) => fetchEvents(store, cluster, await mastersOf(cluster)),
   }

@@ -1,30 +1,37 @@
-import { readFile, stat } from 'node:fs/promises'
+import { mkdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { hasCode, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, hasCode, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { asStep, type Progress } from '../../base/events.ts'
 import { masterFilesFormat } from '../../control-plane/kubeadm/manifests/master-files.ts'
 import { renderEncryption } from '../../kube/config/apiserver-files.ts'
+import { indexFormat, indexSnapshot } from '../../kube/etcd/snapshot-index.ts'
 import { flagIn, mainContainer, mountsOf, onHost, parsePod } from '../../kube/kubeadm/static-pod.ts'
-import { missingSecretsKeys, withPlainSnapshot } from '../../operations/backups/secrets.ts'
+import { type BackupAccess, missingSecretsKeys, withPlainSnapshot } from '../../operations/backups/secrets.ts'
 import { backupsOf } from '../../operations/backups/store.ts'
 import type { Cluster, Operation } from '../../operations/operation.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import { warnOnUnreadable } from '../../state/backups/operator.ts'
 import { backupPrivateKey } from '../../state/backups/operator-key.ts'
-import { recordIn, unsealState } from '../../state/backups/state.ts'
+import { recordIn, unsealIndex, unsealState } from '../../state/backups/state.ts'
 import { readSecretsKeys } from '../../state/pki/secrets-keys.ts'
 import { keys } from '../../state/store/keys.ts'
-import { chooseBackup } from './choose-backup.ts'
+import { backupForms, chooseBackup, whenTaken } from './choose-backup.ts'
+import { checkLatest, findBackup, type Search, type Wanted } from './find-backup.ts'
+import { withDecompressed } from './open/decompress.ts'
+import { withOpenLock } from './open/folder.ts'
 
 /** An etcd snapshot, wherever it is stored. */
 export interface Snapshot {
   /** For display, such as `backup main-20261217t193005z`. */
   title: string
+  /** RFC 3339. Unknown for a file. */
+  takenAt?: string
   /** A cache key: equal only for the same content. */
   identity: string
   /** An apiserver EncryptionConfiguration that decrypts its Secrets. */
   encryption: string | undefined
   /** @param folder where it may keep a temporary decrypted copy */
-  withFile(folder: string, use: (file: string) => Promise<void>): Promise<void>
+  withFile(folder: string, use: (file: string) => Promise<void>, stop: AbortSignal): Promise<void>
 }
 
 const unreadable = (file: string, remedy: string) => (error: unknown) => {
@@ -36,36 +43,92 @@ export const readEncryption = (file: string): Promise<string> =>
     unreadable(file, "Specify a copy of the apiserver's --encryption-provider-config."),
   )
 
-/** A file from `etcdctl snapshot save`. */
+/** A file from `etcdctl snapshot save`, which may be compressed. */
 export async function snapshotInFile(file: string, encryption: string | undefined): Promise<Snapshot> {
-  const remedy = 'Specify a file, a backup ID, `latest`, or a time such as 14:05.'
-  const { dev, ino, size, ctimeMs } = await stat(file).catch(unreadable(file, remedy))
+  const { dev, ino, size, ctimeMs } = await stat(file).catch(unreadable(file, backupForms))
   return {
     title: file,
     identity: [dev, ino, size, ctimeMs].join(),
     encryption,
-    withFile: (_, use) => use(file),
+    withFile: (folder, use, stop) => withDecompressed(file, join(folder, 'snapshot.db'), use, stop),
   }
 }
 
+/** `word` is an ID, `latest` or a time. Without it, the newest backup that has what is wanted is chosen. */
+export type Choice = { word: string; wanted?: undefined } | { word: string | undefined; wanted: Wanted }
+
+async function backupFor(
+  operation: Operation,
+  cluster: Cluster,
+  access: BackupAccess,
+  backups: readonly Backup[],
+  { word, wanted }: Choice,
+): Promise<Backup> {
+  const { home, report, stop } = operation
+  if (!wanted) return chooseBackup(backups, word, cluster.name, new Date())
+  const search = (progress?: Progress): Search => ({
+    ...wanted,
+    report,
+    stop,
+    cluster: cluster.name,
+    backups,
+    // After any failure, the search reads the snapshot itself, and reports it if that fails too.
+    storedIndex: (backup) => storedIndex(operation, backup, access).catch(() => undefined),
+    buildIndex(backup) {
+      progress?.(`reading ${backup.id}, which has no usable index`)
+      return withScratchFile(join(home.dir, 'open'), (file) =>
+        withPlainSnapshot(operation, cluster, backup, { ...access, file }, (plain) =>
+          indexSnapshot(plain, wanted.namespace).catch((error: unknown) => {
+            throw new HoldfastError(
+              'snapshot-unusable',
+              `Backup ${backup.id} cannot be read: ${messageOf(error)}`,
+            )
+          }),
+        ),
+      )
+    },
+  })
+  if (word === undefined)
+    return asStep(report, 'find', `Find the newest backup of ${wanted.namespace}`, (progress) =>
+      findBackup(search(progress)),
+    )
+  const backup = chooseBackup(backups, word, cluster.name, new Date())
+  if (word === 'latest') await checkLatest(search(), backup)
+  return backup
+}
+
+async function storedIndex({ home }: Operation, backup: Backup, { source, keyFile }: BackupAccess) {
+  const key = await backupPrivateKey(home, keyFile)
+  const sealed = backup.encrypted && (await source.state(backup))
+  const text = sealed && (await unsealIndex(sealed, backup, key))
+  return text ? indexFormat.parse(text, `The index of ${backup.id}`) : undefined
+}
+
+/** If this command is killed, the next one that opens a snapshot removes the file. */
+async function withScratchFile<T>(parent: string, use: (file: string) => Promise<T>): Promise<T> {
+  const folder = join(parent, 'search')
+  await mkdir(parent, { recursive: true, mode: 0o700 })
+  return withOpenLock(parent, async () => {
+    await mkdir(folder, { recursive: true, mode: 0o700 })
+    return use(join(folder, 'snapshot.db')).finally(() => rm(folder, { recursive: true, force: true }))
+  })
+}
+
 /**
- * @param word an ID, `latest` or a time
+ * Chooses a backup, and reports when it was taken.
  * @param keyFile the private backup key, if it is not in `HOLDFAST_HOME`
  */
 export async function snapshotOfCluster(
   operation: Operation,
   cluster: Cluster,
-  word: string,
+  choice: Choice,
   { keyFile, encryption }: { keyFile: string | undefined; encryption: string | undefined },
 ): Promise<Snapshot> {
   const source = await backupsOf(operation, cluster)
-  const backup = chooseBackup(
-    await source.list(cluster.name, warnOnUnreadable(operation)),
-    word,
-    cluster.name,
-    new Date(),
-  )
+  const backups = await source.list(cluster.name, warnOnUnreadable(operation))
   const access = { source, ...(keyFile !== undefined && { keyFile }) }
+  const backup = await backupFor(operation, cluster, access, backups, choice)
+  operation.report({ type: 'note', message: `Using backup ${backup.id}, ${whenTaken(backup.takenAt)}.` })
   const ownEncryption = async (): Promise<string | undefined> => {
     if (cluster.declaration.cluster.spec.hosts)
       return encryptionOfMaster(operation, backup, await source.state(backup), keyFile)
@@ -78,6 +141,7 @@ export async function snapshotOfCluster(
     keyFile === undefined && (hasCode(error, 'backup-key-missing') || hasCode(error, 'backup-key-wrong'))
   return {
     title: `backup ${backup.id}`,
+    takenAt: backup.takenAt,
     identity: backup.sha256,
     encryption:
       encryption ??

@@ -44,6 +44,12 @@ export interface Backup {
   onMaster?: string
 }
 
+/** A backup that has not been stored yet. */
+export interface TakenBackup extends Backup {
+  /** The serialized `SnapshotIndex`. It has names in it, so it is only stored encrypted. */
+  snapshotIndex?: string | undefined
+}
+
 export interface Encrypted {
   sizeBytes: number
   sha256: string

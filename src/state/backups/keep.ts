@@ -7,7 +7,7 @@ import { parseStoredCluster } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
 import { derivedKey, encryptToFile, publicHalfOf } from './age.ts'
-import type { Backup, Encrypted } from './backup.ts'
+import type { Backup, Encrypted, TakenBackup } from './backup.ts'
 import { type ClusterState, readState, recordIn, sealState } from './state.ts'
 import { type BackupStore, refuseDamaged } from './store.ts'
 
@@ -32,7 +32,7 @@ export interface Draft {
  * @returns the backup as it is stored
  * @throws HoldfastError, those of `keepDraft`
  */
-export async function keepBackup(keeper: Keeper, taken: Backup, snapshot: string): Promise<Backup> {
+export async function keepBackup(keeper: Keeper, taken: TakenBackup, snapshot: string): Promise<Backup> {
   const draft = await encryptSnapshot(keeper, taken.cluster, partsOf(snapshot), `${snapshot}.age`)
   return keepDraft(keeper, taken, draft)
 }
@@ -69,7 +69,7 @@ export async function encryptSnapshot(
  */
 export async function keepDraft(
   { backups, store, publicPems }: Keeper,
-  taken: Backup,
+  { snapshotIndex, ...taken }: TakenBackup,
   { file, plainSha256, encrypted }: Draft,
 ): Promise<Backup> {
   const { cluster, id } = taken
@@ -93,7 +93,7 @@ export async function keepDraft(
       retention: spec?.backups?.retention && retentionOf(spec),
       encrypted,
     }
-    await backups.add(backup, file, await sealState(state, backup, publicPems))
+    await backups.add(backup, file, await sealState(state, backup, publicPems, snapshotIndex))
     return backup
   } finally {
     await rm(file, { force: true })

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../base/errors.ts'
-import { structFormat } from '../../base/format.ts'
-import { mapOf, string } from '../../base/shape.ts'
+import { type RecordOf, structFormat } from '../../base/format.ts'
+import { mapOf, optional, string } from '../../base/shape.ts'
 import { isNewerSeal, openVersion1 } from '../legacy.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
@@ -18,7 +18,7 @@ export type ClusterState = Record<string, string>
 const parts = ['cluster.yaml', 'groups/', 'pki/', 'etcd/', 'seats/', 'settings/']
 
 /** `backup` ties the copy to one snapshot. */
-const copyFormat = structFormat({ backup: string, records: mapOf(string) })
+const copyFormat = structFormat({ backup: string, records: mapOf(string), snapshotIndex: optional(string) })
 
 export async function readState(store: StateStore, cluster: string): Promise<ClusterState> {
   const prefix = keys.cluster(cluster)
@@ -42,19 +42,22 @@ export async function sealState(
   records: ClusterState,
   backup: Backup,
   publicPems: readonly string[],
+  snapshotIndex?: string,
 ): Promise<string> {
   if (publicPems.length === 0) {
     throw new HoldfastError('backup-not-taken', `Every backup key of ${backup.cluster} is revoked`, {
       remedy: 'Run `holdfast update cluster --yes` on a workstation with another key.',
     })
   }
-  return encryptText(publicPems, copyFormat.write({ backup: associatedData(backup), records }))
+  return encryptText(publicPems, copyFormat.write({ backup: associatedData(backup), records, snapshotIndex }))
 }
 
 /** @throws HoldfastError `backup-key-wrong`, `backup-damaged`, `format-too-new` */
 export async function unsealState(sealed: string, backup: Backup, privatePem: string): Promise<ClusterState> {
   const opened = backup.encrypted
-    ? await openWithAge(sealed, backup, privatePem)
+    ? await openWithAge(sealed, backup, privatePem).then((copy) =>
+        typeof copy === 'string' ? copy : copy.records,
+      )
     : openVersion1(sealed, backup.id, privatePem, associatedData(backup))
   if (opened === 'wrong-key') {
     throw new HoldfastError('backup-key-wrong', `Backup ${backup.id} is encrypted with a different key`, {
@@ -73,13 +76,23 @@ export async function unsealState(sealed: string, backup: Backup, privatePem: st
   return Object.fromEntries(records.filter(([key]) => parts.some((part) => key.startsWith(part))))
 }
 
-type Opened = ClusterState | 'wrong-key' | 'damaged'
+/** Undefined if the backup has no index, or this key cannot decrypt it. @throws HoldfastError `format-too-new` */
+export async function unsealIndex(
+  sealed: string,
+  backup: Backup,
+  privatePem: string,
+): Promise<string | undefined> {
+  const copy = await openWithAge(sealed, backup, privatePem)
+  return typeof copy === 'string' ? undefined : copy.snapshotIndex
+}
+
+type Opened = RecordOf<typeof copyFormat> | 'wrong-key' | 'damaged'
 
 async function openWithAge(sealed: string, backup: Backup, privatePem: string): Promise<Opened> {
   const opened = await decryptText(privatePem, sealed)
   if (typeof opened === 'string') return opened
   const copy = copyFormat.tryParse(opened.text, `Backup ${backup.id}`)
-  return copy?.backup === associatedData(backup) ? copy.records : 'damaged'
+  return copy?.backup === associatedData(backup) ? copy : 'damaged'
 }
 
 /** The expired backups, except those whose copy of the state store comes from a newer release. */

@@ -12,7 +12,7 @@ import { type ApiHandler, notFound } from './server.ts'
 export const daemonProtocol = 5
 
 /** Bump this instead if only the daemon's behaviour changes. Earlier releases can then still use the daemon. */
-export const daemonRevision = 3
+export const daemonRevision = 4
 
 export interface DaemonStatus {
   pid: number

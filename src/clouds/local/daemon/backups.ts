@@ -88,8 +88,10 @@ export function backupCalls(
     },
     async add(value: unknown): Promise<Backup> {
       refuseWorkers()
-      const backup = parseBackup(held.name, value)
-      if (!backup) throw new HoldfastError('bad-request', `${machineId} sent an incomplete backup`)
+      const parsed = parseBackup(held.name, value)
+      if (!parsed) throw new HoldfastError('bad-request', `${machineId} sent an incomplete backup`)
+      const { snapshotIndex } = value as { snapshotIndex?: unknown }
+      const backup = { ...parsed, ...(typeof snapshotIndex === 'string' && { snapshotIndex }) }
       const [keeper, encrypted] = [await encrypter(), draft]
       draft = undefined
       const destination = await readDestination(keeper.store, held.name)

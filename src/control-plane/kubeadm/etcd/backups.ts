@@ -1,6 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { HoldfastError, lastLine } from '../../../base/errors.ts'
+import { type Report, silent, warn, withoutRepeats } from '../../../base/events.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
 import { download } from '../../../base/exec/remote-files.ts'
@@ -83,7 +84,12 @@ async function withDownload<T>(
 }
 
 /** The backups in the Holdfast home directory, plus scheduled ones on reachable masters. Agents prune their own. */
-export function backupsOfHosts(home: Pick<Home, 'dir'>, masters: readonly Host[]): BackupStore {
+export function backupsOfHosts(
+  home: Pick<Home, 'dir'>,
+  masters: readonly Host[],
+  report: Report = silent,
+): BackupStore {
+  const reportOnce = withoutRepeats(report, Date.now)
   const own = backupFolder(home)
   const remote = new Map<string, RemoteBackup>()
   const keyOf = ({ uuid, id }: Backup): string => `${uuid}/${id}`
@@ -99,11 +105,11 @@ export function backupsOfHosts(home: Pick<Home, 'dir'>, masters: readonly Host[]
       const asked = masters.map((host) =>
         backupsOn(host, cluster, backupsFolder, onUnreadable).catch((error: unknown) => {
           if (!(error instanceof HoldfastError && error.code.startsWith('host-'))) throw error
-          // Unlike an unreachable master, this one is reported nowhere else.
-          if (error.code === 'host-command-failed') {
-            const message = `Cannot list ${backupsFolder} on ${host.name}: ${lastLine(error.message)}`
+          const message = `Cannot list ${backupsFolder} on ${host.name}: ${lastLine(error.message)}`
+          if (error.code === 'host-command-failed')
             onUnreadable({ id: host.name, cluster, error: new HoldfastError(error.code, message) })
-          }
+          // Only a warning, because a lost or reinstalled master must not block a restore.
+          else if (onUnreadable !== ignoreUnreadable) warn(reportOnce, message)
           return []
         }),
       )

@@ -34,13 +34,19 @@ const admissionThatCalls = [
   'ValidatingAdmissionPolicy',
 ]
 
-export const apiserverFlags = (ports: Ports, serviceCidr: string, hasKeys: boolean): string[] => [
+export const apiserverFlags = (
+  ports: Ports,
+  prefix: string,
+  serviceCidr: string,
+  hasKeys: boolean,
+): string[] => [
   '--bind-address=127.0.0.1',
   '--advertise-address=127.0.0.1',
   `--secure-port=${ports.apiPort}`,
   '--tls-cert-file=server.crt',
   '--tls-private-key-file=server.key',
   `--etcd-servers=${etcdUrl(ports)}`,
+  `--etcd-prefix=${prefix}`,
   '--etcd-cafile=ca.crt',
   '--etcd-certfile=server.crt',
   '--etcd-keyfile=server.key',

@@ -31,6 +31,10 @@ export interface Served extends Ports {
   kubernetesVersion: string
   /** The servers and their ports are on this machine. */
   master: string | undefined
+  /** The apiserver's `--etcd-prefix`. */
+  prefix?: string
+  /** OpenShift's own resources in the snapshot. */
+  unserved?: string[]
 }
 
 export const withOpenLock = <T>(parent: string, action: () => Promise<T>): Promise<T> =>

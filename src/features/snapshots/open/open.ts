@@ -2,7 +2,7 @@ import { mkdir } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { extname, join } from 'node:path'
 import { sha256Of } from '../../../base/digest.ts'
-import { asStep } from '../../../base/events.ts'
+import { asStep, warn } from '../../../base/events.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
 import type { KeyValues } from '../../../kube/etcd/key-values.ts'
@@ -25,6 +25,7 @@ import {
   withOpenLock,
 } from './folder.ts'
 import { onMaster } from './master.ts'
+import { withPrefix } from './read-etcd.ts'
 import type { ScratchHost } from './scratch-host.ts'
 import { serve } from './serve.ts'
 import { onWorkstation } from './workstation.ts'
@@ -32,6 +33,7 @@ import { onWorkstation } from './workstation.ts'
 /** A snapshot, served read-only by a scratch etcd and apiserver. */
 export interface OpenSnapshot {
   api: KubeApi
+  /** Objects are read under `/registry`, whatever the snapshot's prefix is. */
   etcd: KeyValues
   /** Contains the file `kubeconfig`, whose credentials are valid at `api.server`. */
   folder: string
@@ -71,6 +73,11 @@ export async function openSnapshot(
     clearInterval(inUse)
     throw error
   })
+  if (served.unserved?.length)
+    warn(
+      operation.report,
+      `These OpenShift resources cannot be read, compared or restored: ${served.unserved.join(', ')}.`,
+    )
   const forwarded = await scratch.forward(served)
   // The keeper cannot reach the servers on a master.
   if (master) await renewLeases(folder, forwarded).catch(() => {})
@@ -78,7 +85,7 @@ export async function openSnapshot(
   const etcd = etcdClient(await etcdConnection(folder, forwarded))
   return {
     api,
-    etcd,
+    etcd: served.prefix ? withPrefix(etcd, served.prefix) : etcd,
     folder,
     kubernetesVersion: served.kubernetesVersion,
     release() {

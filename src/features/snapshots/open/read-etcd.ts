@@ -7,19 +7,44 @@ import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
 
 const textAt = async (etcd: KeyValues, key: string): Promise<string> => (await etcd.get(key))?.value ?? ''
 
+const defaultPrefix = '/registry'
+const openShiftPrefix = '/kubernetes.io'
+
+/** The apiserver's `--etcd-prefix`. @throws HoldfastError `snapshot-unusable` if it has no Kubernetes data */
+export async function prefixIn(etcd: KeyValues, title: string): Promise<string> {
+  const known = [defaultPrefix, openShiftPrefix]
+  for (const prefix of known) if (await etcd.get(`${prefix}/namespaces/kube-system`)) return prefix
+  throw new HoldfastError(
+    'snapshot-unusable',
+    `${title} has no Kubernetes objects under ${known.join(' or ')}`,
+    {
+      remedy: "Use a snapshot of the cluster's main etcd. Other values of --etcd-prefix are not supported.",
+    },
+  )
+}
+
+/** Redirects reads of `/registry` to this prefix. */
+export const withPrefix = (etcd: KeyValues, prefix: string): KeyValues => ({
+  ...etcd,
+  get: (key, options) => etcd.get(key.replace(defaultPrefix, prefix), options),
+  range: (key, options) => etcd.range(key.replace(defaultPrefix, prefix), options),
+})
+
+/** The resources in the snapshot that only OpenShift's own apiservers can decode, such as `routes`. */
+export async function openShiftResources(etcd: KeyValues): Promise<string[]> {
+  const { items } = await etcd.range('/openshift.io/', { keysOnly: true })
+  return [...new Set(items.flatMap(({ key }) => key.split('/')[2] ?? []))]
+}
+
 /**
  * @param available oldest first
- * @throws HoldfastError `snapshot-unusable` if it has no Kubernetes data, or is too new
+ * @throws HoldfastError `snapshot-unusable` if it is too new
  */
 export async function apiserverVersionFor(
   etcd: KeyValues,
   title: string,
   available: readonly string[],
 ): Promise<string> {
-  const refuse = (reason: string, remedy: string) =>
-    new HoldfastError('snapshot-unusable', `${title} ${reason}`, { remedy })
-  if (!(await etcd.get('/registry/namespaces/kube-system')))
-    throw refuse('has no Kubernetes objects under /registry', "Use a snapshot of the cluster's main etcd.")
   const configured = /\bkubernetesVersion: "?v?(1\.\d+)/.exec(
     await textAt(etcd, '/registry/configmaps/kube-system/kubeadm-config'),
   )
@@ -31,9 +56,10 @@ export async function apiserverVersionFor(
       ? (available.find((one) => one === kubernetes.defaultVersion) ?? available.at(-1))
       : available.find((one) => compareVersions(minorOf(one), minor) >= 0)
   if (version) return version
-  throw refuse(
-    `is from Kubernetes ${minor}, which a ${available.at(-1)} apiserver cannot read`,
-    'Load it on Linux without --on, using a Holdfast release that supports that version.',
+  throw new HoldfastError(
+    'snapshot-unusable',
+    `${title} is from Kubernetes ${minor}, which a ${available.at(-1)} apiserver cannot read`,
+    { remedy: 'Load it on Linux without --on, using a Holdfast release that supports that version.' },
   )
 }
 

@@ -8,7 +8,7 @@ import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import type { Snapshot } from '../snapshot.ts'
 import { apiserverFiles, apiserverFlags, apiUrl, etcdFlags, type Ports, reader } from './flags.ts'
 import { apiOf, etcdConnection, type Served, type Server } from './folder.ts'
-import { apiserverVersionFor, serviceCidrIn } from './read-etcd.ts'
+import { apiserverVersionFor, openShiftResources, prefixIn, serviceCidrIn, withPrefix } from './read-etcd.ts'
 import type { ScratchHost } from './scratch-host.ts'
 
 const startWait = { timeoutMs: 3 * 60_000, everyMs: 100 }
@@ -23,7 +23,7 @@ export async function serve(
   folder: string,
   stop: AbortSignal,
 ): Promise<Served> {
-  await snapshot.withFile(folder, (file) => restore(scratch, file, snapshot.title, stop))
+  await snapshot.withFile(folder, (file) => restore(scratch, file, snapshot.title, stop), stop)
   const ports = await scratch.freePorts()
   await writeFiles(scratch, folder, ports, snapshot.encryption)
   await scratch.startEtcd(etcdFlags(ports))
@@ -32,8 +32,15 @@ export async function serve(
   const api = await apiOf(folder, forwarded)
   try {
     await untilResponding(scratch, 'etcd', () => data.get('/'), stop)
-    const version = await apiserverVersionFor(data, snapshot.title, await scratch.kubernetesVersions())
-    const flags = apiserverFlags(ports, await serviceCidrIn(data), snapshot.encryption !== undefined)
+    const prefix = await prefixIn(data, snapshot.title)
+    const registry = withPrefix(data, prefix)
+    const version = await apiserverVersionFor(registry, snapshot.title, await scratch.kubernetesVersions())
+    const flags = apiserverFlags(
+      ports,
+      prefix,
+      await serviceCidrIn(registry),
+      snapshot.encryption !== undefined,
+    )
     await scratch.startApiserver(flags, version)
     // /readyz never passes if an encryption key is missing. These hooks show that CRDs and all API groups are served.
     const hooks = ['crd-informer-synced', 'kube-apiserver-autoregistration']
@@ -41,7 +48,13 @@ export async function serve(
     await untilResponding(scratch, 'apiserver', isServing, stop)
     // The apiserver has read the encryption keys. Delete them now, or a crash would leave them on disk.
     await scratch.host.run(['rm', '-f', `${scratch.folder}/encryption.json`])
-    return { ...ports, kubernetesVersion: version, master: scratch.master }
+    return {
+      ...ports,
+      kubernetesVersion: version,
+      master: scratch.master,
+      prefix,
+      unserved: await openShiftResources(data),
+    }
   } finally {
     data.close()
     api.close()

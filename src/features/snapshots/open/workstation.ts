@@ -45,7 +45,7 @@ export function onWorkstation({ home, report, stop }: Operation, folder: string)
   }
 }
 
-async function freePorts(): Promise<Ports> {
+export async function freePorts(): Promise<Ports> {
   const servers = [createServer(), createServer()].map((server) => server.listen(0, '127.0.0.1'))
   await Promise.all(servers.map((server) => events.once(server, 'listening')))
   const [etcdPort = 0, apiPort = 0] = servers.map((server) => (server.address() as AddressInfo).port)

@@ -1,0 +1,144 @@
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { gzipSync } from 'node:zlib'
+import { execa } from 'execa'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { etcdRecipe } from '../../../src/assets/catalog.ts'
+import { componentVersions } from '../../../src/assets/versions.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
+import { sha256OfFile } from '../../../src/base/exec/local.ts'
+import { readDatabaseStatus } from '../../../src/kube/etcd/database.ts'
+import { indexFormat, indexSnapshot } from '../../../src/kube/etcd/snapshot-index.ts'
+import { backupFolder } from '../../../src/state/backups/folder.ts'
+import { keepBackup } from '../../../src/state/backups/keep.ts'
+import { backupPublicKey } from '../../../src/state/backups/operator-key.ts'
+import { ensureClusterPki } from '../../../src/state/pki/cluster-pki.ts'
+import { openMemoryStore } from '../../../src/state/store/memory.ts'
+import { eventually } from '../../e2e/support/wait.ts'
+import { sampleBackup } from '../../state/backups/sample.ts'
+import { folderOf, startApi } from '../charts/support.ts'
+import { startControlPlane } from './support.ts'
+
+/* A control plane on loopback, whose snapshots are stored as a declared cluster's backups. The cases build on each other. */
+
+let live: Awaited<ReturnType<typeof startControlPlane>>
+const ids: Record<string, string> = {}
+
+const definition = `
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: { name: mice.example.com }
+spec:
+  group: example.com
+  scope: Namespaced
+  names: { plural: mice, kind: Mouse, shortNames: [ms] }
+  versions: [{ name: v1, served: true, storage: true, schema: { openAPIV3Schema: { type: object } } }]`
+const mouse = `
+apiVersion: example.com/v1
+kind: Mouse
+metadata: { name: db, namespace: shop, finalizers: [example.com/hold] }`
+
+async function backUp(name: string, { isIndexed = true } = {}): Promise<void> {
+  const [file, home] = [await live.save(name), { dir: live.cli.home }]
+  const at = new Date(Date.now() - (60 - Object.keys(ids).length) * 60_000)
+  const taken = sampleBackup(at, {
+    sha256: await sha256OfFile(file),
+    revision: readDatabaseStatus(file).revision,
+  })
+  const snapshotIndex = isIndexed ? indexFormat.write(await indexSnapshot(file)) : undefined
+  const keeper = {
+    backups: backupFolder(home),
+    store: openMemoryStore(),
+    publicPems: [(await backupPublicKey(home)).pem],
+  }
+  const kept = await keepBackup(keeper, { ...taken, snapshotIndex }, file)
+  expect(JSON.stringify(kept)).not.toContain('kube-system')
+  ids[name] = kept.id
+}
+
+const run = (words: string) => live.backup(...words.split(' '), `--kubeconfig=${live.env.KUBECONFIG}`)
+
+beforeAll(async () => {
+  live = await startControlPlane()
+  expect(await live.cli.run(['create', 'cluster', 'try'])).toMatchObject({ code: 0 })
+  await live.kubectl('create namespace shop')
+  await live.kubectl('create -f -', definition)
+  await eventually('the CRD is served', 30_000, () => live.kubectl('create -f -', mouse))
+  for (const words of [
+    'configmap db',
+    'service clusterip db --tcp=80',
+    'ingress db --rule=/=db:80',
+    'role db --verb=get --resource=pods',
+  ])
+    await live.kubectl(`create ${words} -n shop`)
+  await backUp('first', { isIndexed: false })
+  await live.kubectl('delete configmap db -n shop')
+  await backUp('second')
+  await live.kubectl('delete mouse db -n shop --wait=false')
+  await backUp('third')
+  await live.kubectl('delete namespace shop --wait=false')
+  await backUp('terminating')
+  await live.kubectl('patch mouse db -n shop --type=merge -p {"metadata":{"finalizers":null}}')
+  await live.kubectl('wait --for=delete namespace/shop --timeout=90s')
+  await backUp('gone')
+})
+afterAll(() => live?.stop())
+
+test.each([
+  ['cm/db', 'first'],
+  ['ms/db,Mouse/db,mice.example.com/db', 'second'],
+  ['svc/db,service/db,ingresses.networking.k8s.io/db,role/db', 'third'],
+])('%s comes from the %s backup', async (objects, name) => {
+  const { out, err } = await run(`restore -n shop --object ${objects}`)
+
+  expect(out, err).toContain(`${ids[name]}, taken`)
+})
+
+test.each([
+  ['restore -n shpo --yes', 'No backup of try has namespace shpo'],
+  ['restore -n shop --object secret/db --yes', 'No backup of try has secret/db'],
+  ['restore 2999-01-01T10:00 -n shop --yes', 'future'],
+  ['restore 2026-11-02 10:05 -n shop --yes', '2026-11-02T10:05'],
+  ['restore latest -n shop --yes', 'Omit the BACKUP'],
+])('%s changes nothing', async (words, message) => {
+  expect(await run(words)).toMatchObject({ code: 2, err: expect.stringContaining(message) })
+  expect(await live.api.tryGet('/api/v1/namespaces/shop')).toBeUndefined()
+})
+
+test('the namespace comes from the last backup before its deletion', async () => {
+  const { out, err } = await run('restore -n shop --yes -o json')
+
+  expect(JSON.parse(out), err).toMatchObject({ snapshot: `backup ${ids.third}`, takenAt: expect.any(String) })
+  await live.kubectl('get service db -n shop')
+})
+
+test('once it is recreated, the last backup of the earlier one is named', async () => {
+  await backUp('recreated')
+
+  for (const words of ['diff -n shop', 'restore latest -n shop'])
+    expect(await run(words)).toMatchObject({
+      out: expect.stringContaining(ids.recreated),
+      err: expect.stringContaining(ids.third),
+    })
+})
+
+test("a compressed file with OpenShift's prefix and a date for a name is opened", async () => {
+  const dir = join(live.cli.cwd, 'openshift')
+  mkdirSync(dir)
+  const other = await startApi(dir, await ensureClusterPki(openMemoryStore(), 'try'), [
+    '--etcd-prefix=kubernetes.io',
+  ])
+  onTestFinished(other.stop)
+  const binaries = await folderOf(etcdRecipe(componentVersions(kubernetes.defaultVersion)))
+  const etcdctl = (...words: string[]) =>
+    execa(join(binaries, 'etcdctl'), [`--endpoints=${other.etcd}`, ...words])
+  await live.kubectl(`create configmap settings --kubeconfig=${other.kubeconfig}`)
+  await etcdctl('put', '/openshift.io/routes/default/web', 'route')
+  await etcdctl('snapshot', 'save', join(dir, 'saved'))
+  writeFileSync(join(live.cli.cwd, '2026-12-30'), gzipSync(readFileSync(join(dir, 'saved'))))
+
+  expect(await run('diff 2026-12-30 -n default --other-cluster')).toMatchObject({
+    out: expect.stringContaining('configmap/settings'),
+    err: expect.stringContaining('routes'),
+  })
+})
