@@ -9,6 +9,7 @@ import { answers } from './answers.ts'
 import { bringUp } from './bring-up.ts'
 import { changes, components } from './changes.ts'
 import { failover } from './failover.ts'
+import { findBackup } from './find-backup.ts'
 import { fleet } from './fleet.ts'
 import { fleetLoop } from './fleet-loop.ts'
 import { hostsHealing } from './hosts-healing.ts'
@@ -56,6 +57,7 @@ const measurements: readonly Measurement[] = [
   upgrade,
   largeCluster,
   largeBackups,
+  findBackup,
   hostsHealing,
   hostsScale,
   inspectLarge,
