@@ -24,6 +24,7 @@ import { metrics } from './metrics.ts'
 import { buildExecutable, openBench } from './open-bench.ts'
 import { page } from './page.ts'
 import { recovery } from './recovery.ts'
+import { recycleBin } from './recycle-bin.ts'
 import { replacement } from './replacement.ts'
 import {
   allHold,
@@ -61,6 +62,7 @@ const measurements: readonly Measurement[] = [
   hostsHealing,
   hostsScale,
   inspectLarge,
+  recycleBin,
   fleet,
   fleetLoop,
 ]

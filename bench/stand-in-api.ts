@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
+import type { RequestListener } from 'node:http'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { createAuthority, issueCertificate } from '../src/state/pki/certificates.ts'
@@ -59,14 +60,17 @@ function answer({ pathname, searchParams }: URL, size: Size): object | undefined
   return { metadata: to < count ? { continue: String(to) } : {}, items }
 }
 
-/** Writes a kubeconfig for it. @returns a function that stops it */
-export async function standInApi(size: Size, kubeconfig: string): Promise<() => void> {
-  const ca = await createAuthority('stand-in')
-  const pair = await issueCertificate(ca, { commonName: 'api', usages: 'both', ipAddresses: ['127.0.0.1'] })
-  const server = createServer({ cert: pair.certPem, key: pair.keyPem }, (request, response) => {
+export const standInApi = (size: Size, kubeconfig: string): Promise<() => void> =>
+  serveApi((request, response) => {
     const body = answer(new URL(request.url ?? '', 'https://api'), size)
     response.writeHead(body ? 200 : 404).end(JSON.stringify(body ?? {}))
-  })
+  }, kubeconfig)
+
+/** Writes a kubeconfig for it. @returns a function that stops it */
+export async function serveApi(listener: RequestListener, kubeconfig: string): Promise<() => void> {
+  const ca = await createAuthority('stand-in')
+  const pair = await issueCertificate(ca, { commonName: 'api', usages: 'both', ipAddresses: ['127.0.0.1'] })
+  const server = createServer({ cert: pair.certPem, key: pair.keyPem }, listener)
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`
   const names = { cluster: 'large', user: 'large', context: 'large' }

@@ -46,6 +46,12 @@ const withoutManagedFields = <T extends KubeObject>(object: T): T => {
   return { ...object, metadata }
 }
 
+/** An `essence` that ignores all other objects. */
+export const only =
+  <T extends KubeObject>(isWanted: (object: T) => unknown) =>
+  (object: T): T | undefined =>
+    isWanted(object) ? withoutManagedFields(object) : undefined
+
 /** @returns a trigger that runs `work` soon, never concurrently, and retries until it succeeds */
 export function nudged(
   work: () => Promise<void>,

@@ -6,9 +6,9 @@ import { type KubeApi, KubeApiError, type KubeObject, type WatchEvent } from '..
 /** Objects by name, or `namespace/name`. */
 export type Objects<T> = ReadonlyMap<string, T>
 
-interface WatchOptions<T> {
+interface WatchOptions<T, Kept> {
   /** Picks the fields to keep, or returns undefined to ignore the object. A whole object can take megabytes. */
-  essence: (object: T) => T | undefined
+  essence: (object: T) => Kept | undefined
   /** Called after each list, and whenever the kept fields of an object have changed. */
   onChange: () => void
   /** Reports why the cached objects may be outdated. */
@@ -31,17 +31,17 @@ const gone = 410
  * lists again only if the changes since its last version are no longer available.
  * @returns a function that returns the cached objects; undefined before the first list.
  */
-export function watchObjects<T extends KubeObject>(
+export function watchObjects<T extends KubeObject, Kept = T>(
   api: () => Promise<KubeApi>,
   path: string,
-  { essence, onChange, reportWaiting, signal }: WatchOptions<T>,
-): () => Objects<T> | undefined {
-  let known: Map<string, T> | undefined
+  { essence, onChange, reportWaiting, signal }: WatchOptions<T, Kept>,
+): () => Objects<Kept> | undefined {
+  let known: Map<string, Kept> | undefined
   let version: string | undefined
   const ending = signal ? { signal } : {}
 
   async function list(client: KubeApi): Promise<string> {
-    const fresh = new Map<string, T>()
+    const fresh = new Map<string, Kept>()
     const keep = (object: T): void => {
       const kept = essence(object)
       if (kept) fresh.set(keyOf(object), kept)

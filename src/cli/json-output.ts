@@ -30,6 +30,8 @@ export interface JsonOutput {
   'get instancegroups': InstanceGroup[]
   'get machines': Machine[]
   'get volumes': Volume[]
+  'recycle-bin list': RecycledVolume[]
+  'recycle-bin empty': EmptiedBin
   events: ClusterEvent[]
   'get events': ClusterEvent[]
   'support-bundle': SupportBundle
@@ -174,6 +176,21 @@ type Machine = {
 }
 
 type Volume = { id: string; seat: string; etcd: Etcd; zone: string; sizeGib: number; attachedTo?: string }
+
+type RecycledVolume = {
+  name: string
+  claim: string // NAMESPACE/NAME of its deleted PVC
+  storageClass?: string
+  capacity: string // such as 10Gi
+  expiresAt?: string // missing while a restore has reserved it
+}
+
+type EmptiedBin = {
+  cluster: string
+  state: 'planned' | 'done'
+  volumes: RecycledVolume[]
+  skipped: RecycledVolume[] // they changed meanwhile, or are being restored
+}
 
 type Component = {
   machine: string

@@ -25,6 +25,7 @@ import { registerKubectl } from './commands/kubectl.ts'
 import { registerLoad } from './commands/load.ts'
 import { registerLogs, registerShell } from './commands/machine.ts'
 import { registerRecover } from './commands/recover.ts'
+import { registerRecycleBin } from './commands/recycle-bin.ts'
 import { registerRestore } from './commands/restore.ts'
 import { registerRollingUpdate } from './commands/rolling-update.ts'
 import { registerSupportBundle } from './commands/support-bundle.ts'
@@ -61,7 +62,14 @@ const commands: Record<string, ((program: CliCommand, cli: Cli) => void)[]> = {
     registerDrill,
     registerSupportBundle,
   ],
-  'Protect and recover:': [registerBackup, registerEtcd, registerRecover, registerRestore, registerCerts],
+  'Protect and recover:': [
+    registerBackup,
+    registerRecycleBin,
+    registerEtcd,
+    registerRecover,
+    registerRestore,
+    registerCerts,
+  ],
   'Hosts, fleets and AWS:': [registerHost, registerFleet, registerAws],
   'Other commands:': [registerAssets, registerCompletion, registerVersion, registerHelp],
 }

@@ -15,6 +15,7 @@ export interface ShownPlan {
   /** etcd's state after each step, if known. */
   quorum?: readonly QuorumLine[]
   problems: readonly Problem[]
+  notes?: readonly string[]
   /** Machines that still have older settings. */
   outdated?: readonly OutdatedMachine[]
   /** The command that applies the plan, without `holdfast`. Default: `update cluster NAME --yes`. */
@@ -51,6 +52,7 @@ function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, state: Plan
       `  ${markOf(step, colours)} ${colours.bold(step.where)}: ${step.reason}${colours.dim(etcdAfter(step, quorum?.[index]))}`,
       ...(step.changes ?? []).map((change) => `      ${change}`),
     ]),
+    ...(plan.notes ?? []),
     ...formatProblems(problems, colours),
     ...(steps.length > 0 ? [nextStep(plan, options, state)] : []),
   ]

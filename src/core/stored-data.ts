@@ -21,6 +21,8 @@ export interface StoredVolume {
   allows?: readonly string[]
   /** The queried nodes that its node affinity selects by name. */
   names: readonly string[]
+  /** Its PVC is deleted, and only the recycle bin still keeps it. */
+  isExpiring?: boolean
 }
 
 export interface StoredPod {

@@ -38,7 +38,7 @@ export function cloudFields(key: 'fields' | 'groupFields', spec: Partial<Record<
 export interface DefaultsContext {
   /** Default CIDRs must not overlap these host routes. */
   taken?: readonly string[]
-  /** The cluster's current spec. Its version, CIDRs, egress, UUID, healing and revoked keys remain the defaults. */
+  /** The cluster's current spec. Its version, CIDRs, egress, UUID, healing, recycle bin and revoked keys are kept. */
   present?: ClusterSpec['spec'] | undefined
 }
 
@@ -53,6 +53,7 @@ export function clusterWithDefaults(
   const others = [podCidr, serviceCidr, machineCidr, ...taken].filter((cidr) => cidr !== undefined)
   const uuid = cloud === 'aws' ? present?.aws?.uuid : undefined
   const repair = spec.repair ?? (spec.hosts && present?.repair)
+  const recycleBin = spec.recycleBin ?? present?.recycleBin
   const revokedKeys = spec.backups?.revokedKeys ?? present?.backups?.revokedKeys
   const backups = revokedKeys ? { ...spec.backups, revokedKeys } : spec.backups
   // An empty list remains, so that the next update looks for releases to remove.
@@ -89,6 +90,7 @@ export function clusterWithDefaults(
       addons: { storage: true, loadBalancer: true, metricsServer: true, ...given(spec.addons ?? {}) },
       ...(charts === undefined ? {} : { charts: charts.map((chart) => given(chart)) }),
       ...(backups === undefined ? {} : { backups: given(backups) }),
+      ...(recycleBin && { recycleBin: given(recycleBin) }),
       ...(spec.periodicTrial === undefined ? {} : { periodicTrial: spec.periodicTrial }),
       ...settingsIn(spec, CLUSTER_SETTINGS),
       ...cloudFields('fields', {

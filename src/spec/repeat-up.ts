@@ -94,6 +94,7 @@ const withoutFlags = [
   'etcd',
   'periodicTrial',
   'podSecurity',
+  'recycleBin',
   ...CLUSTER_SETTINGS,
 ]
 

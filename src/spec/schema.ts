@@ -5,6 +5,7 @@ import { chartsSchema } from './charts/schema.ts'
 import { etcdDefaults, GIB } from './etcd-defaults.ts'
 import { DNS_LABEL, DNS_NAME } from './names.ts'
 import { NETWORKING_KINDS } from './networking.ts'
+import { defaultBinRetention } from './recycle-bin.ts'
 import { defaultRepairAfter } from './repair.ts'
 import { count, duration, list, text } from './schema-fields.ts'
 import { args, clusterSettingsFields, nodeSettingsFields } from './settings/schema.ts'
@@ -204,6 +205,16 @@ export const clusterSchema = z
           .optional(),
         charts: chartsSchema.optional(),
         backups: backupsSchema.optional(),
+        recycleBin: z
+          .strictObject({
+            enabled: addon('If false, volumes are deleted with their PVCs.'),
+            retention: duration('How long the volume of a deleted PVC is kept.', defaultBinRetention),
+          })
+          .meta({
+            description:
+              'The [recycle bin](recycle-bin.md) for volumes. New clusters have it; for others, omitting it changes nothing.',
+          })
+          .optional(),
         ...clusterSettingsFields,
         ...ofAllClouds('fields'),
       })

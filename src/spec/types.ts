@@ -44,6 +44,8 @@ export interface ClusterSpec {
     backups?: BackupsSpec
     /** Whether the coordinating master repeats the smoke test. Default: true; earlier releases reject this field. */
     periodicTrial?: boolean
+    /** Off if unset. With `enabled: false`, the agents still clean up after it. */
+    recycleBin?: { enabled?: boolean; retention?: string }
     aws?: AwsSpec
     /** The machines of a cluster with `cloud: hosts`. Their roles replace instance groups. */
     hosts?: HostSpec[]

@@ -4,6 +4,7 @@ import { cloudNames, definitionOf } from '../clouds/registry.ts'
 import { backupProblems } from './backups.ts'
 import { chartProblems } from './charts/validate.ts'
 import { isPlugin } from './networking.ts'
+import { recycleBinProblems } from './recycle-bin.ts'
 import { repairProblems } from './repair.ts'
 import { settingsProblems } from './settings/validate.ts'
 import type { ClusterSpec, Declaration } from './types.ts'
@@ -31,6 +32,7 @@ export function validateDeclaration(declaration: Declaration, circumstances: Cir
     ...groupProblems(declaration),
     ...repairProblems(declaration.groups),
     ...backupProblems(declaration.cluster, definitionOf(declaration.cluster.spec)),
+    ...recycleBinProblems(declaration.cluster.spec),
     ...settingsProblems(declaration),
     ...chartProblems(declaration),
     ...masterProblems(declaration),

@@ -57,6 +57,7 @@ const printed: Record<string, string> = {
   ProgressEvent: `${source('base/events.ts')}.ProgressEvent`,
   Quorum: `${source('core/plan/quorum-line.ts')}.QuorumLine`,
   Recovery: returned('cli/commands/recover.ts', 'surveyAsData'),
+  RecycledVolume: `${source('operations/cluster/recycle-bin.ts')}.RecycledVolume`,
   SupportBundle: `${source('operations/support/bundle.ts')}.SupportBundle`,
   Verdict: `${source('features/drills/verdict.ts')}.Verdict`,
   Volume: `${source('core/inventory.ts')}.Volume`,

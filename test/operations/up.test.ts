@@ -34,6 +34,31 @@ const wanted =
     return declaration
   }
 
+test('a new cluster has a recycle bin, and a file or flags that omit it change nothing', async () => {
+  const { operation } = setup
+  const { cluster } = declare()
+  const stored = async () => (await readDeclared(operation.store, 'try')).declaration
+  const replace = async (recycleBin?: object, edited = false) => {
+    const text = writeCluster({ ...cluster, spec: { ...cluster.spec, recycleBin } })
+    const { problems } = await replaceDeclared(operation, {
+      sources: [{ text, file: 'c.yaml' }],
+      cluster: 'try',
+      edited,
+    })
+    expect(await wanted({})(await stored())).toEqual(await stored())
+    return [(await stored()).cluster.spec.recycleBin?.enabled, problems.length]
+  }
+  await createCluster(operation, declare())
+
+  expect(await replace()).toEqual([true, 0])
+  expect(await replace({ enabled: false })).toEqual([false, 1])
+  expect(await replace()).toEqual([false, 0])
+  expect(await replace(undefined, true)).toEqual([undefined, 1])
+  expect(await replace()).toEqual([undefined, 0])
+  for (const retention of ['0s', 'soon'])
+    await expect(replace({ retention })).rejects.toThrow(InvalidInputError)
+})
+
 /** An `up` that is held up while it prepares this machine. */
 function slowUp(flags: ClusterFlags, timeoutMs = 1) {
   let goOn = () => {}

@@ -6,6 +6,7 @@ import { sleepUnlessAborted } from '../tick.ts'
 import type { WorkloadsContext } from '../workloads/context.ts'
 import type { Addon } from './addon.ts'
 import { watchDefaultClasses, yieldingDefault } from './default-class.ts'
+import { recycleBin } from './recycle-bin.ts'
 
 const everyMs = 20_000
 const retryMs = 1_000
@@ -14,7 +15,7 @@ const comingUpMs = 12_000
 
 /**
  * Keeps the add-ons in the declared state until `signal` is aborted because another master takes over.
- * @param addons the add-ons of this cloud
+ * @param addons the add-ons of this cloud. Every cloud also has the recycle bin.
  */
 export async function runAddons(
   addons: readonly Addon[],
@@ -40,7 +41,7 @@ export async function runAddons(
     const pauseMs = isYoung() ? comingUpMs : everyMs
     const hasSucceeded = await attempt(context, 'add-ons', async () => {
       const cluster = context.declared()
-      const due = addons.filter(({ runsPods }) => !runsPods || !isYoung())
+      const due = [recycleBin, ...addons].filter(({ runsPods }) => !runsPods || !isYoung())
       const components = due.map(({ name, isOn, manifests }) => ({
         name,
         isOn: isOn(cluster),

@@ -1,5 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
-import { dataLoss, type Loss } from '../../core/plan/data-loss.ts'
+import { dataLoss, type Loss, preventsRepair } from '../../core/plan/data-loss.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { readNodeData } from '../../kube/api/node-data.ts'
 import { forEach, nudged } from '../controller.ts'
@@ -84,6 +84,7 @@ export function nodeLosses(
     )
     const lossesOf = (id: string): Loss[] =>
       dataLoss({ machine: { id }, group: undefined, data })
+        .filter(preventsRepair)
         .slice(0, maxLosses)
         .map(({ kind, name = '' }) => ({ kind, name: name.slice(0, maxNameLength) }))
     last = { atMs, losses: new Map(nodes.map((id) => [id, lossesOf(id)])) }

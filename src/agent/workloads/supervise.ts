@@ -146,6 +146,9 @@ const unit = 'holdfast-workloads.service'
 /** Empty after a boot, so that only the agent starts the process. systemd reads a new unit without a reload. */
 const unitFolder = '/run/systemd/system'
 
+/** V8's mid-tier compiler costs about 10 MB. Its top tier still compiles hot code. */
+export const workloadsNodeFlags = ['--optimize-for-size', '--no-maglev', '--v8-pool-size=1']
+
 /**
  * How systemd runs the workloads process. Its heap may grow to a quarter of the machine's memory. When memory runs out,
  * the kernel kills it after most pods, but before the agent and the control plane.
@@ -156,7 +159,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Environment=NODE_ENV=production MALLOC_ARENA_MAX=1 MALLOC_TRIM_THRESHOLD_=65536 UV_THREADPOOL_SIZE=2
-ExecStart=/opt/holdfast/node --optimize-for-size --max-old-space-size=${Math.max(256, Math.floor(memoryBytes / 2 ** 22))} --v8-pool-size=1 /opt/holdfast/agent.cjs workloads
+ExecStart=/opt/holdfast/node ${workloadsNodeFlags.join(' ')} --max-old-space-size=${Math.max(256, Math.floor(memoryBytes / 2 ** 22))} /opt/holdfast/agent.cjs workloads
 Restart=always
 RestartSec=2
 OOMScoreAdjust=100

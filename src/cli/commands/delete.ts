@@ -36,12 +36,14 @@ export function registerDelete(program: CliCommand, cli: Cli): void {
         )
       }
       await cli.becomeRootFor(name, options)
-      const { deleteCluster, planDeletion, unkeptData } = await import('../../operations/cluster/delete.ts')
+      const { deleteCluster, deletionWarnings, planDeletion } = await import(
+        '../../operations/cluster/delete.ts'
+      )
       const { keepVolumes: keepsVolumes } = options
       const plan = async (operation: Operation): Promise<ShownPlan> => ({
         cluster: name,
         steps: await planDeletion(operation, name, options),
-        problems: keepsVolumes ? await unkeptData(operation, name) : [],
+        problems: await deletionWarnings(operation, name, options),
         keepsVolumes,
       })
       if (!options.yes) return planOrApply(cli, options, plan, 'deletion')

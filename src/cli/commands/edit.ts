@@ -56,14 +56,15 @@ async function editAndReplace(
   const { planCluster } = await import('../../operations/cluster/plan.ts')
   // If the edit is rejected, the errors point to this file.
   await planOrApply(cli, options, async (operation) => {
-    await replaceDeclared(operation, {
+    const { problems } = await replaceDeclared(operation, {
       sources: [await readInput(cli, file)],
       cluster,
       edited: true,
       original: documents.find((document) => document.kind === 'Cluster'),
       importer: importer(),
     })
-    return planCluster(operation, cluster)
+    const planned = await planCluster(operation, cluster)
+    return { ...planned, problems: [...problems, ...planned.problems] }
   })
   await rm(folder, { recursive: true })
 }

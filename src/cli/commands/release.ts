@@ -33,7 +33,7 @@ export function registerRelease(parent: CliCommand, cli: Cli): void {
         import('../../features/fleet/operations/roles.ts'),
       ])
       const plan = await cli.operateOn(options, name, async (operation, cluster) => {
-        const { removals, stops } = await planRelease(operation, cluster)
+        const { removals, stops, problems } = await planRelease(operation, cluster)
         const warnings = await releaseWarnings(operation, cluster)
         if (operation.stop.aborted) throw interrupted('Nothing was changed.')
         return asText([
@@ -41,7 +41,7 @@ export function registerRelease(parent: CliCommand, cli: Cli): void {
           ...removals.map(({ where, what }) => `  ${colours.red('-')} ${colours.bold(where)}: ${what}`),
           `This stops: ${stops.join(', ')}.`,
           'Pods, load balancers and existing backups remain.',
-          ...formatProblems(warnings, colours),
+          ...formatProblems([...problems, ...warnings], colours),
         ])
       })
       if (options.dryRun) return io.out(plan)

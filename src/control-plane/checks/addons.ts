@@ -7,6 +7,7 @@ import { type ApiService, condition, isTrue, type PersistentVolume } from '../..
 import { isPlugin } from '../../spec/networking.ts'
 import type { AddonName, ClusterSpec, Declaration } from '../../spec/types.ts'
 import { type ApiCheck, type CheckOutcome, failed, outcome, passed, warned } from './check.ts'
+import { recycleBinCheck } from './recycle-bin.ts'
 
 const loadBalancerCheck: ApiCheck = {
   name: 'load-balancer',
@@ -96,6 +97,7 @@ export const addonChecks = ({ cluster }: Declaration): ApiCheck[] =>
   (Object.keys(checks) as AddonName[])
     .filter((name) => cluster.spec.addons[name])
     .flatMap((name) => checks[name])
+    .concat(cluster.spec.recycleBin ? [recycleBinCheck] : [])
 
 /** For an unavailable component that needs Services. Holdfast cannot detect a kube-proxy replacement. */
 export const withoutKubeProxy: CheckOutcome = warned('not available: it needs your kube-proxy replacement')

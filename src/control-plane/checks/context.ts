@@ -42,6 +42,8 @@ export interface CheckContext {
   nodes(): Promise<Node[]>
   /** A kubelet's health as seen by the apiserver, through the same connection as `kubectl logs`. */
   kubeletHealth(node: string): Promise<string>
+  /** A kubelet's `/stats/summary`. */
+  kubeletStats(node: string): Promise<{ node?: { fs?: { availableBytes?: number; capacityBytes?: number } } }>
   /** `/readyz` of one master's own apiserver, ignoring `events`. */
   readyzOf(machine: Machine): Promise<string>
   systemPods(): Promise<Pod[]>
@@ -66,11 +68,23 @@ export interface CheckContext {
 /** The Kubernetes API, the machines, and what their agents report. */
 export type ApiContext = Pick<
   CheckContext,
-  'declaration' | 'inventory' | 'heartbeat' | 'nodes' | 'objects' | 'kubeletHealth' | 'dryRun'
+  | 'declaration'
+  | 'inventory'
+  | 'heartbeat'
+  | 'nodes'
+  | 'objects'
+  | 'kubeletHealth'
+  | 'kubeletStats'
+  | 'dryRun'
 >
 
 /** Lets the apiserver serve a list from its watch cache, without etcd. */
 export const fromCache = (path: string): string => `${path}${path.includes('?') ? '&' : '?'}resourceVersion=0`
+
+export const kubeletStatsWith =
+  (api: () => Promise<KubeApi>): CheckContext['kubeletStats'] =>
+  async (node) =>
+    (await api()).get(`/api/v1/nodes/${node}/proxy/stats/summary`)
 
 export const dryRunWith =
   (api: () => Promise<KubeApi>): CheckContext['dryRun'] =>
@@ -154,6 +168,7 @@ export function createCheckContext({
     nodes: () => items<Node>('/api/v1/nodes'),
     kubeletHealth: (node) =>
       once(`kubelet of ${node}`, async () => (await api()).rawGet(`/api/v1/nodes/${node}/proxy/healthz`)),
+    kubeletStats: kubeletStatsWith(api),
     dryRun: dryRunWith(api),
     systemPods: () => items<Pod>('/api/v1/namespaces/kube-system/pods'),
     coredns: () =>

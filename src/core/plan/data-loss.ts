@@ -31,6 +31,10 @@ const words = {
   'raw-disks': ['its raw disks'],
   protected: ['whatever `repair.replace: false` protects'],
   'local-volume': ['the local volume of PVC', 'the local volumes of PVCs'],
+  'recycled-volume': [
+    "the recycle bin's volume of the deleted PVC",
+    "the recycle bin's volumes of the deleted PVCs",
+  ],
   'host-path': ['the hostPath directory', 'the hostPath directories'],
   'ceph-monitor': ['the Ceph monitor', 'the Ceph monitors'],
   'ceph-osd': ['the Ceph OSD', 'the Ceph OSDs'],
@@ -55,6 +59,9 @@ export function dataLoss(change: MachineTermination | ObjectDeletion | Applicati
   if ('machine' in change) return withMachine(change)
   return 'application' in change ? change.application.flatMap(leftBehind) : withObjects(change)
 }
+
+/** Plans name every loss, but data that its owner has already deleted does not keep a broken machine in place. */
+export const preventsRepair = ({ kind }: Loss): boolean => kind !== 'recycled-volume'
 
 const maxNames = 5
 
@@ -88,13 +95,18 @@ function onNode(node: string, { volumes, daemons, pods }: NodeData): Loss[] {
   const ephemeral = own.flatMap(({ ephemeralClaims }) => ephemeralClaims)
   const claims = volumes
     .filter((volume) => isOn(volume, node, mounted) && !ephemeral.includes(volume.claim))
-    .map(({ claim }) => claim)
+    .map(
+      ({ claim, isExpiring }): Loss => ({
+        kind: isExpiring ? 'recycled-volume' : 'local-volume',
+        name: claim,
+      }),
+    )
   // DaemonSet and static pods start from scratch on every machine. `daemons` covers Ceph's pods.
   const folders = own
     .filter(({ owners }) => !owners.includes('DaemonSet') && !owners.includes('Node'))
     .flatMap(({ name, spec }) => dataFolders(spec).map((path) => `${path} of ${name}`))
   return [
-    ...lossesOf('local-volume', claims),
+    ...claims,
     ...daemons.filter((one) => one.node === node).map(({ kind, name }) => ({ kind, name })),
     ...lossesOf('host-path', folders),
   ]

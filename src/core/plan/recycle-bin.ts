@@ -20,6 +20,7 @@ const longestPostponementMs = 24 * 3_600_000
 type Maybe<T> = { [K in keyof T]?: T[K] | undefined }
 type Metadata = Maybe<{
   name: string
+  uid: string
   resourceVersion: string
   deletionTimestamp: string
   labels: Record<string, string | undefined>
@@ -78,10 +79,33 @@ export const optsOut = ({ metadata }: Maybe<{ metadata: Metadata }>): boolean =>
  * An ephemeral volume's PVC is named POD-VOLUME. The owner alone proves nothing: a StatefulSet that scales down with
  * `whenScaled: Delete` also makes the pod the owner, of a PVC named TEMPLATE-POD.
  */
-export const isEphemeral = ({ metadata }: Maybe<{ metadata: Metadata }>): boolean =>
+const isEphemeral = ({ metadata }: Maybe<{ metadata: Metadata }>): boolean =>
   (metadata?.ownerReferences ?? []).some(
     ({ kind, name }) => kind === 'Pod' && metadata?.name?.startsWith(`${name}-`),
   )
+
+type ClaimSummary = Maybe<{ uid: string; isExcluded: boolean }>
+
+export const summarizeClaim = (claim: Maybe<{ metadata: Metadata }>): ClaimSummary => ({
+  uid: claim.metadata?.uid,
+  isExcluded: optsOut(claim) || isEphemeral(claim),
+})
+
+export const claimNameOf = ({ spec }: BinVolume): string =>
+  `${spec?.claimRef?.namespace}/${spec?.claimRef?.name}`
+
+/** @param claims by `NAMESPACE/NAME` */
+export function claimStateOf(
+  volume: BinVolume,
+  claims: ReadonlyMap<string, ClaimSummary>,
+  excludedClasses: { has(name: string): boolean },
+): BinSituation['claim'] {
+  const claim = claims.get(claimNameOf(volume))
+  if (!claim || claim.uid !== volume.spec?.claimRef?.uid) return 'missing'
+  return claim.isExcluded || excludedClasses.has(volume.spec?.storageClassName ?? '')
+    ? 'excluded'
+    : 'included'
+}
 
 export interface BinSituation {
   /** Undefined if the recycle bin is off. */

@@ -1,4 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
+import { isExpiring } from '../../core/plan/recycle-bin.ts'
 import type { NodeData, StorageDaemon, StoredPod, StoredVolume, Unknown } from '../../core/stored-data.ts'
 import { type KubeApi, KubeApiError, type KubeObject } from './api.ts'
 import { collect } from './collect.ts'
@@ -60,7 +61,9 @@ const nodesNamed = (nodes: Nodes, values: readonly string[]): string[] =>
     values.some((one) => one === labels['metadata.name'] || one === labels[hostname]),
   )
 
-function volumeOf({ metadata, spec, status }: PersistentVolume, nodes: Nodes): StoredVolume[] {
+/** Empty if it holds no data. */
+export function volumeOf(volume: PersistentVolume, nodes: Nodes): StoredVolume[] {
+  const { metadata, spec, status } = volume
   const isGivenUp = status?.phase === 'Released' && spec?.persistentVolumeReclaimPolicy !== 'Retain'
   if (!spec?.claimRef || isGivenUp) return []
   const terms = termsOf(spec.nodeAffinity?.required)
@@ -69,6 +72,7 @@ function volumeOf({ metadata, spec, status }: PersistentVolume, nodes: Nodes): S
       claim: `${spec.claimRef.namespace}/${spec.claimRef.name}`,
       source: spec.local ? 'local' : spec.hostPath ? 'hostPath' : 'other',
       annotations: metadata?.annotations ?? {},
+      isExpiring: isExpiring(volume),
       names: nodesNamed(nodes, valuesIn(terms)),
       ...(terms && {
         allows: nodesWhere(nodes, (labels) =>

@@ -3,6 +3,7 @@ import { HoldfastError, InvalidInputError, type Problem } from '../../base/error
 import { withNewUuid } from '../../spec/aws.ts'
 import { withHealing } from '../../spec/healing.ts'
 import { declaredGroups } from '../../spec/master-groups.ts'
+import { newRecycleBin, withRecycleBin } from '../../spec/recycle-bin.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { writeCluster, writeGroup } from '../../spec/write.ts'
 import { refuseUnfinishedDeletion } from '../../state/declared.ts'
@@ -57,6 +58,9 @@ export async function writeFirst(operation: Operation, declaration: Declaration)
   const { store } = operation
   const cluster = declaration.cluster.metadata.name
   await refuseUnfinishedDeletion(store, cluster)
+  const recycleBin = declaration.cluster.spec.hosts
+    ? await (await import('../hosts/sync.ts')).defaultRecycleBin(operation, declaration.cluster)
+    : newRecycleBin
   const journal = await openJournal(store, cluster, 'create')
   const groups = declaredGroups(declaration).map((group) => ({
     group,
@@ -69,7 +73,9 @@ export async function writeFirst(operation: Operation, declaration: Declaration)
   )
   await (await revisionsOf(operation, declaration.cluster))?.beforeEdit(cluster, undefined)
   for (const { key, group } of groups) await store.put(key, writeGroup(group))
-  await store.put(keys.clusterSpec(cluster), writeCluster(declaration.cluster), { ifAbsent: true })
+  await store.put(keys.clusterSpec(cluster), writeCluster(withRecycleBin(declaration.cluster, recycleBin)), {
+    ifAbsent: true,
+  })
   await journal.end()
 }
 

@@ -4,21 +4,26 @@ import { type Cloud, hasGroups } from '../../clouds/cloud.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { planDelete, planDeleteMachines } from '../../core/plan/delete.ts'
 import { type CloudStep, isCloudStep, type PlanStep } from '../../core/steps.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { clusterNotFound, tryReadDeclared } from '../../state/declared.ts'
 import { forgetCredentials } from '../../state/pki/credentials.ts'
+import { readGenesis } from '../../state/store/etcd-records.ts'
 import { isKey, keys } from '../../state/store/keys.ts'
 import type { HeldLock } from '../../state/store/lock.ts'
 import { deletionFormat } from '../../state/store/marks.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
 import { checkKubeconfig, removeKubeconfig } from '../access/export-kubeconfig.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
-import { clusterOf, type Operation } from '../operation.ts'
+import { type Cluster, clusterOf, type Operation } from '../operation.ts'
 import { deleteRecords } from '../records.ts'
 import { type Act, runSteps } from '../run-steps.ts'
 import { lossWarnings } from './losses.ts'
+import { leftoverWarnings } from './recycle-bin.ts'
 
 /** More rounds than any deletion needs. Machines that were just starting are found in the next round. */
 const rounds = 5
+const answerTimeoutMs = 5_000
 
 interface DeleteOptions {
   /** Keeps volumes, PVCs and state store records, so that an update recreates the same cluster. */
@@ -39,17 +44,43 @@ export async function planDeletion(
   return own ? deletionSteps(cloud, cluster, own, options) : []
 }
 
-/** What `keepVolumes` does not keep: the data on the machines themselves. */
-export async function unkeptData(operation: Operation, cluster: string): Promise<Problem[]> {
+/** What the steps do not show: the data on the machines that `keepVolumes` loses, and what the recycle bin leaves. */
+export async function deletionWarnings(
+  operation: Operation,
+  cluster: string,
+  { keepVolumes }: DeleteOptions,
+): Promise<Problem[]> {
   const declared = await tryReadDeclared(operation.store, cluster).catch((error: unknown) => {
     if (!(error instanceof InvalidInputError)) throw error
   })
   // Existing hosts keep their disks.
   if (!declared || declared.declaration.cluster.spec.hosts) return []
   const observed = await observeOrRefusal(await cloudOf(operation, cluster), cluster)
-  return observed instanceof HoldfastError
-    ? []
-    : lossWarnings(await clusterOf(operation, declared), observed.machines)
+  if (observed instanceof HoldfastError) return []
+  const opened = await clusterOf(operation, declared)
+  return [
+    ...(keepVolumes ? await lossWarnings(opened, observed.machines) : []),
+    ...(await binWarnings(operation, opened, keepVolumes ? { ...observed, claims: [] } : observed)),
+  ]
+}
+
+/** A cluster whose API is down must still be deleted promptly. */
+async function binWarnings(
+  { store }: Operation,
+  cluster: Cluster,
+  { endpoint, machines, claims = [] }: Inventory,
+): Promise<Problem[]> {
+  const isUp = endpoint && machines.some(({ role, state }) => role === 'master' && state === 'running')
+  if (!isUp || !cluster.declaration.cluster.spec.recycleBin) return []
+  const genesis = await readGenesis(store, cluster.name, 'main').catch(() => undefined)
+  if (genesis?.phase !== 'formed') return []
+  const remedy = `If the storage outlives the machines, first run \`holdfast recycle-bin empty ${cluster.name}\`.`
+  const deleted = claims.map(({ id }) => id)
+  const read = async (api: KubeApi): Promise<Problem[]> => {
+    await api.rawGet('/version', { timeoutMs: answerTimeoutMs })
+    return leftoverWarnings(api, remedy, deleted)
+  }
+  return withAdminApi(cluster, read).catch(() => [])
 }
 
 async function deletionSteps(
@@ -79,10 +110,9 @@ export async function deleteCluster(
 ): Promise<void> {
   const cloud = await cloudOf(operation, cluster)
   await withOperationLock(operation, cluster, async (lock) => {
-    if (options.keepVolumes) {
-      for (const { message } of await unkeptData(operation, cluster)) warn(operation.report, message)
-      return removeEverything(operation, cloud, cluster, lock, options)
-    }
+    for (const { message } of await deletionWarnings(operation, cluster, options))
+      warn(operation.report, message)
+    if (options.keepVolumes) return removeEverything(operation, cloud, cluster, lock, options)
     // If the machines belong to another store's cluster, so do the context and the credentials.
     if (await observeOwn(operation, cloud, cluster)) {
       await checkKubeconfig(operation, cluster)

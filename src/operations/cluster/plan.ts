@@ -6,6 +6,7 @@ import { type QuorumLine, quorumProblems, simulateQuorum } from '../../core/plan
 import { beginRoll, type Roll } from '../../core/plan/roll.ts'
 import type { DrainSettings, PlanStep } from '../../core/steps.ts'
 import { presetCharts } from '../../spec/charts/presets.ts'
+import { describeRecycleBin } from '../../spec/recycle-bin.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { validateDeclaration } from '../../spec/validate.ts'
 import { refuseUnfinishedDeletion } from '../../state/declared.ts'
@@ -30,6 +31,8 @@ export interface Plan {
   problems: readonly Problem[]
   /** The data that is deleted or stranded when the plan removes machines. `problems` has these too. */
   losses: readonly Problem[]
+  /** Consequences that no step states. */
+  notes: readonly string[]
   /** Machines that will still have old settings after this plan. */
   outdated: readonly OutdatedMachine[]
   /** What was wrong before its first step. */
@@ -98,6 +101,8 @@ export async function planCluster(
   const losses = errorsOnly
     ? []
     : [...(await lossWarnings(declared, terminated, groups)), ...(machines.losses ?? [])]
+  const { spec } = declaration.cluster
+  const startsAgents = !isCreated || steps.some(({ action }) => action === 'start-agent')
   return {
     cluster,
     declared,
@@ -117,6 +122,7 @@ export async function planCluster(
       ...losses,
     ],
     losses,
+    notes: startsAgents && spec.recycleBin ? [`The recycle bin ${describeRecycleBin(spec)}.`] : [],
     outdated: outdated.filter(({ machine }) => !replaced.has(machine.id)),
     roll: beginRoll(steps, inventory, health, {
       outdated: replace && !replace.machines ? outdated.map(({ machine }) => machine.id) : [],

@@ -9,6 +9,7 @@ import { namesOf, type Source } from '../../spec/input.ts'
 import { located, unfitDocuments } from '../../spec/load.ts'
 import { declaredGroups, hostGroups } from '../../spec/master-groups.ts'
 import { type ParseOptions, parseDocuments } from '../../spec/parse.ts'
+import { recycleBinChangeWarnings } from '../../spec/recycle-bin.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
 import { writeCluster, writeGroup } from '../../spec/write.ts'
@@ -59,9 +60,12 @@ export async function replaceDeclared(
   await requireCluster(operation.store, cluster)
   const replace = async (): Promise<{ cluster: string; problems: Problem[] }> => {
     const declared = await readDeclared(operation.store, cluster)
-    // If a file omits the version, CIDRs, egress, UUID or healing, they stay the same.
+    // If a file omits the version, CIDRs, egress, UUID, healing or recycle bin, they stay the same.
     const present = declared.declaration.cluster.spec
-    const { documents } = parseDocuments(sources, { ...options, present })
+    // Earlier releases reject the field, so an edit can remove a disabled recycle bin.
+    const { recycleBin, ...withoutBin } = present
+    const kept = input.edited && recycleBin?.enabled === false ? withoutBin : present
+    const { documents } = parseDocuments(sources, { ...options, present: kept })
     const wanted = merge(declared.declaration, documents)
     const unfit = located(parsed, unfitDocuments(wanted.cluster, documents))
     throwOnErrors(unfit, file)
@@ -93,7 +97,10 @@ export async function replaceDeclared(
       throw changedMeanwhile(cluster, ` Your version is in ${file}.`)
     if (!input.edited) await revisions?.acceptFile(stored, wanted.cluster, input.force ?? false)
     await writeDeclared(operation, declared, wanted)
-    return { cluster, problems: [...parsed.problems, ...unfit] }
+    return {
+      cluster,
+      problems: [...parsed.problems, ...unfit, ...recycleBinChangeWarnings(present, wanted.cluster.spec)],
+    }
   }
   // The input may predate another operator's change. Fetching that change first would hide the conflict.
   return withOperationLock(operation, cluster, replace, { spec: 'ignore' })

@@ -28,6 +28,7 @@ import { withOperationLock } from '../lock.ts'
 import { currentSpec, type Operation, openCluster } from '../operation.ts'
 import { runSteps } from '../run-steps.ts'
 import { amendSpec, followDeclaredRoles, readCurrentRoles } from './hosts.ts'
+import { binWarnings, releaseBin } from './release.ts'
 
 /** Changes the masters, spares or load balancer of a cluster on hosts, after recording how to undo that. */
 export async function convertCluster(
@@ -123,7 +124,8 @@ async function undoFirst(
 ): Promise<ShownChange> {
   const kubeadm = await operation.hostsProvider()
   const plan = async (): Promise<ShownChange> => {
-    const { cloud, declaration } = await openCluster(operation, cluster)
+    const opened = await openCluster(operation, cluster)
+    const { cloud, declaration } = opened
     const wanted = change(declaration).cluster
     const masters = mastersAmong(wanted.spec.hosts ?? []).map(({ name }) => name)
     const access = kubeadm.access(wanted)
@@ -145,6 +147,7 @@ async function undoFirst(
           kubeconfigs: 'former',
         })),
         ...(await retirementProblems(access.hostOf, observed, nodesIn(steps, 'undo-master'))),
+        ...(wanted.spec.recycleBin ? await binWarnings(opened) : []),
       ],
     }
   }
@@ -163,9 +166,8 @@ async function undoFirst(
     await runSteps(operation, shown.steps, (step) => actOn(at, step), {})
     return shown
   })
-  await validateCluster(operation, await openCluster(operation, cluster), {
-    waitMs: 5 * 60_000,
-    mustPass: true,
-  })
+  const undone = await openCluster(operation, cluster)
+  await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true })
+  if (undone.declaration.cluster.spec.recycleBin) await releaseBin(operation, undone)
   return done
 }

@@ -1,20 +1,24 @@
-import { HoldfastError, messageWithRemedy } from '../../base/errors.ts'
+import { HoldfastError, messageOf, messageWithRemedy, type Problem, warning } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import { releaseHost } from '../../control-plane/kubeadm/steps/start-agents.ts'
 import { healingOf } from '../../spec/healing.ts'
 import { poolAmong } from '../../spec/host-roles.ts'
 import { isPlugin } from '../../spec/networking.ts'
+import { binRetentionOf } from '../../spec/recycle-bin.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 import { readDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
+import { howToUnmark, leftoverWarnings, removeBin } from '../cluster/recycle-bin.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
-import { type Cluster, type Operation, openCluster } from '../operation.ts'
+import { type Cluster, clusterOf, type Operation, openCluster } from '../operation.ts'
 import { deleteRecords } from '../records.ts'
 
 interface ReleasePlan {
   removals: { where: string; what: string }[]
   /** The work that ends with the agents. */
   stops: string[]
+  problems: Problem[]
 }
 
 /** What `releaseCluster` would do. @throws HoldfastError `not-on-hosts` */
@@ -36,11 +40,31 @@ export async function planRelease(operation: Operation, cluster: Cluster): Promi
       ...(healingOf(spec)?.isEnabled ? ['healing'] : []),
       ...(hosts.some(({ power }) => power) ? ['fencing'] : []),
       'certificate renewal',
+      ...(binRetentionOf(spec) ? ['the recycle bin (volumes are deleted with their PVCs again)'] : []),
       ...(isPlugin(spec.networking.kind)
         ? []
         : ['NetworkPolicy enforcement', 'pod networking for new nodes']),
     ],
+    problems: spec.recycleBin ? await binWarnings(cluster) : [],
   }
+}
+
+/** Call it once the agents are removed. The API need not be reachable. */
+export const releaseBin = ({ report }: Operation, cluster: Cluster): Promise<void> =>
+  withAdminApi(cluster, removeBin).catch((error: unknown) =>
+    warn(report, `The recycle bin may still retain volumes: ${howToUnmark}. ${messageOf(error)}`),
+  )
+
+/** What the recycle bin leaves behind when the agents are removed. */
+export function binWarnings(cluster: Cluster): Promise<Problem[]> {
+  const remedy = `Run \`holdfast recycle-bin empty ${cluster.name}\` first. To delete them later, ${howToUnmark}.`
+  return withAdminApi(cluster, (api) => leftoverWarnings(api, remedy)).catch((error: unknown) => [
+    warning(
+      'data',
+      `cannot read the recycle bin, whose volumes will no longer expire: ${messageOf(error)}`,
+      remedy,
+    ),
+  ])
 }
 
 /**
@@ -55,7 +79,10 @@ export async function releaseCluster(operation: Operation, name: string): Promis
     name,
     async (lock) => {
       // The operation that had the lock may have added hosts.
-      await removeAgents(operation, (await readDeclared(store, name)).declaration.cluster)
+      const declared = await readDeclared(store, name)
+      await removeAgents(operation, declared.declaration.cluster)
+      if (declared.declaration.cluster.spec.recycleBin)
+        await releaseBin(operation, await clusterOf(operation, declared))
       await refuseLostLock(lock, name)
       await deleteRecords(store, name, [keys.clusterSpec(name)])
     },

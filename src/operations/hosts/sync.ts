@@ -11,6 +11,7 @@ import {
   descendsFrom,
   describeRevision,
   foreignHostsError,
+  newestCopy,
   sortCopies,
   unrelatedError,
   workstation,
@@ -25,6 +26,7 @@ import {
   surveySpec,
 } from '../../control-plane/kubeadm/revisions/sync.ts'
 import { hostsOf } from '../../spec/host-roles.ts'
+import { newRecycleBin } from '../../spec/recycle-bin.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
 import { readDeclared, tryReadDeclared } from '../../state/declared.ts'
@@ -92,6 +94,18 @@ export async function saveUnapplied({ store, home, report }: Operation, next: Cl
   const file = join(home.dir, `${name}-unapplied-${timestamp().replace(/\W/g, '')}.yaml`)
   await writeDurably(file, writeCluster(present))
   report({ type: 'note', message: `Saved the local spec, with its unapplied changes, to ${file}` })
+}
+
+/** `create` may declare hosts that already run a cluster. That cluster is not new, so it keeps what it has. */
+export async function defaultRecycleBin(
+  operation: Operation,
+  given: ClusterSpec,
+): Promise<ClusterSpec['spec']['recycleBin']> {
+  const { masters } = (await operation.hostsProvider()).access(given)
+  // The plan reports hosts that cannot be read.
+  const { own } = sortCopies(await readCopies(masters).catch(() => []), undefined)
+  const revision = newestCopy(own)?.revision
+  return own.length === 0 ? newRecycleBin : revision && clusterIn(revision).spec.recycleBin
 }
 
 /**

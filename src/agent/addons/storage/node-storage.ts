@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { makeFolder } from '../../../base/system/files.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../../kube/api/objects.ts'
-import { type Duty, forEach, runController } from '../../controller.ts'
+import { type Duty, forEach, only, runController } from '../../controller.ts'
 import { allow, nodes } from '../../installed/access.ts'
 import { type Addon, warningEvents } from '../addon.ts'
 import { sharedFolder } from './claim-folder.ts'
@@ -35,18 +35,25 @@ export const nodeStorage: Addon = {
   ],
   serve(duty) {
     const warn = warningEvents(duty, 'ProvisioningFailed')
-    runController<PersistentVolumeClaim>(duty, 'persistentvolumeclaims', (claims) =>
-      forEach(claims.filter(waitsForVolume), async (claim) => {
-        const node = claim.metadata?.annotations?.[selectedNode]
-        const refusal = node
-          ? refusalOf(claim)
-          : 'its StorageClass needs volumeBindingMode WaitForFirstConsumer'
-        if (refusal === undefined) return createVolume(await duty.api(), claim, node)
-        await warn('PersistentVolumeClaim', claim, refusal)
-      }),
+    runController<PersistentVolumeClaim>(
+      duty,
+      'persistentvolumeclaims',
+      (claims) =>
+        forEach(claims, async (claim) => {
+          const node = claim.metadata?.annotations?.[selectedNode]
+          const refusal = node
+            ? refusalOf(claim)
+            : 'its StorageClass needs volumeBindingMode WaitForFirstConsumer'
+          if (refusal === undefined) return createVolume(await duty.api(), claim, node)
+          await warn('PersistentVolumeClaim', claim, refusal)
+        }),
+      only(waitsForVolume),
     )
-    runController<PersistentVolume>(duty, 'persistentvolumes', (volumes) =>
-      forEach(volumes.filter(folderToDelete), async (volume) => deleteOnceEmpty(await duty.api(), volume)),
+    runController<PersistentVolume>(
+      duty,
+      'persistentvolumes',
+      (volumes) => forEach(volumes, async (volume) => deleteOnceEmpty(await duty.api(), volume)),
+      only(folderToDelete),
     )
   },
 }

@@ -7,7 +7,7 @@ import { ignoreKubeReason } from '../../../kube/api/api-transport.ts'
 import { createWarningEvent } from '../../../kube/api/kubernetes-event.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../../kube/api/objects.ts'
 import { command } from '../../command.ts'
-import { type Duty, forEach, runController } from '../../controller.ts'
+import { type Duty, forEach, only, runController } from '../../controller.ts'
 import { type Addon, type Manifest, warningEvents } from '../addon.ts'
 import { sharedFolder } from './claim-folder.ts'
 import {
@@ -41,21 +41,29 @@ export const storage: Addon = {
 
 function serve(duty: Duty): void {
   const warn = warningEvents(duty, 'ProvisioningFailed')
-  runController<PersistentVolumeClaim>(duty, 'persistentvolumeclaims', (claims) =>
-    forEach(claims.filter(waitsForVolume), async (claim) => {
-      const refusal = refusalOf(claim)
-      if (refusal === undefined) return await createVolume(await duty.api(), claim)
-      await warn('PersistentVolumeClaim', claim, refusal)
-    }),
+  runController<PersistentVolumeClaim>(
+    duty,
+    'persistentvolumeclaims',
+    (claims) =>
+      forEach(claims, async (claim) => {
+        const refusal = refusalOf(claim)
+        if (refusal === undefined) return await createVolume(await duty.api(), claim)
+        await warn('PersistentVolumeClaim', claim, refusal)
+      }),
+    only(waitsForVolume),
   )
-  runController<PersistentVolume>(duty, 'persistentvolumes', (volumes) =>
-    forEach(volumes, async (volume) => {
-      if (volume.status?.phase === 'Bound') return replaceLostFolder(duty, volume)
-      const folder = folderToDelete(volume)
-      if (folder === undefined) return
-      await deleteFolder(folder)
-      await (await duty.api()).delete(`/api/v1/persistentvolumes/${volume.metadata?.name}`)
-    }),
+  runController<PersistentVolume>(
+    duty,
+    'persistentvolumes',
+    (volumes) =>
+      forEach(volumes, async (volume) => {
+        if (volume.status?.phase === 'Bound') return replaceLostFolder(duty, volume)
+        const folder = folderToDelete(volume)
+        if (folder === undefined) return
+        await deleteFolder(folder)
+        await (await duty.api()).delete(`/api/v1/persistentvolumes/${volume.metadata?.name}`)
+      }),
+    only(folderOf),
   )
 }
 

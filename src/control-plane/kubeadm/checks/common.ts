@@ -5,7 +5,7 @@ import { type Declaration, hostsZone } from '../../../spec/types.ts'
 import { stoppedPart } from '../../../state/store/heartbeats.ts'
 import { addonChecks } from '../../checks/addons.ts'
 import { type ApiCheck, asWarning, type CheckResult, type ExtraChecks } from '../../checks/check.ts'
-import { type ApiContext, dryRunWith, fromCache } from '../../checks/context.ts'
+import { type ApiContext, dryRunWith, fromCache, kubeletStatsWith } from '../../checks/context.ts'
 import { apiChecks } from '../../checks/list.ts'
 import { runCheck } from '../../checks/run.ts'
 import { withWorkingAddons } from '../host/settings.ts'
@@ -49,6 +49,7 @@ export async function commonChecks(
     },
     // kubeadm's kubelets self-sign their serving certificates, so issuing them cannot fail.
     kubeletHealth: async () => 'ok',
+    kubeletStats: kubeletStatsWith(api),
     dryRun: dryRunWith(api),
   }
   const run = (checks: readonly ApiCheck[]) => Promise.all(checks.map((check) => runCheck(check, context)))

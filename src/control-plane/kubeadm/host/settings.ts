@@ -73,6 +73,7 @@ export const withWorkingAddons = ({ spec, ...cluster }: ClusterSpec): ClusterSpe
 const addonNames: readonly AddonName[] = ['storage', 'loadBalancer', 'metricsServer']
 
 export const hasAddons = (cluster: ClusterSpec): boolean =>
+  cluster.spec.recycleBin !== undefined ||
   addonNames.some((name) => withWorkingAddons(cluster).spec.addons[name])
 
 /**
@@ -102,6 +103,7 @@ export function isSameSettings(one: AgentSettings, other: AgentSettings | undefi
       spec.balancer,
       spec.repair,
       spec.periodicTrial,
+      spec.recycleBin,
       hosts,
       declared,
     ]

@@ -1,6 +1,7 @@
 import type { Problem } from '../../../base/errors.ts'
 import { error, warning } from '../../../base/errors.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
+import { isExpiring } from '../../../core/plan/recycle-bin.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
 import { collect } from '../../../kube/api/collect.ts'
 import type { DaemonSet, NetworkPolicy, PersistentVolume } from '../../../kube/api/objects.ts'
@@ -59,7 +60,9 @@ export function policyProblems(
 
 /** A pod with a local volume can run nowhere else. */
 export const volumeProblems = (api: Reader, tainted: readonly string[]): Promise<Problem[]> =>
-  collect<PersistentVolume, Problem>(api, '/api/v1/persistentvolumes', ({ spec }) => {
+  collect<PersistentVolume, Problem>(api, '/api/v1/persistentvolumes', (volume) => {
+    if (isExpiring(volume)) return []
+    const { spec } = volume
     const terms = spec?.nodeAffinity?.required?.nodeSelectorTerms ?? []
     const places = terms
       .flatMap(({ matchExpressions = [] }) => matchExpressions)

@@ -1,0 +1,156 @@
+import {
+  type BinAction,
+  type BinVolume,
+  claimStateOf,
+  deadlineOf,
+  decideVolume,
+  optsOut,
+  postponedKey,
+  recycleBinKey,
+  summarizeClaim,
+} from '../../core/plan/recycle-bin.ts'
+import type { KubeObject } from '../../kube/api/api.ts'
+import { changeVolume } from '../../kube/api/recycle-bin.ts'
+import { binRetentionOf } from '../../spec/recycle-bin.ts'
+import { type Duty, forEach, nudged } from '../controller.ts'
+import { watchObjects } from '../object-watch.ts'
+import type { Addon, Manifest } from './addon.ts'
+import { storageClasses } from './default-class.ts'
+
+/** How often the time and the declared retention are checked. This sends no request. */
+const tickMs = 2_000
+const resyncEveryMs = 300_000
+
+const admission = {
+  apiVersion: 'admissionregistration.k8s.io/v1',
+  metadata: { name: 'holdfast-recycle-bin' },
+}
+
+/**
+ * Makes kubectl warn about two mistakes that no controller can correct. Setting `Retain` on a marked volume changes
+ * nothing, so it would still expire. And provisioners remove their finalizer from a retained volume, so deleting its
+ * PV leaks the storage.
+ */
+export const recycleBinPolicy: readonly Manifest[] = [
+  {
+    ...admission,
+    kind: 'ValidatingAdmissionPolicy',
+    spec: {
+      failurePolicy: 'Ignore',
+      matchConstraints: {
+        objectSelector: {
+          matchExpressions: [
+            { key: recycleBinKey, operator: 'Exists' },
+            { key: recycleBinKey, operator: 'NotIn', values: ['false'] },
+          ],
+        },
+        resourceRules: [
+          {
+            apiGroups: [''],
+            apiVersions: ['v1'],
+            resources: ['persistentvolumes'],
+            operations: ['UPDATE', 'DELETE'],
+          },
+        ],
+      },
+      matchConditions: [
+        { name: 'by-user', expression: "!request.userInfo.username.startsWith('system:')" },
+        { name: 'retained', expression: "oldObject.spec.persistentVolumeReclaimPolicy == 'Retain'" },
+      ],
+      validations: [
+        {
+          expression:
+            "request.operation != 'UPDATE' || object.spec != oldObject.spec || object.metadata.?labels != oldObject.metadata.?labels",
+          message: `the recycle bin retains this volume only for a limited time. To keep it permanently, run: kubectl label pv NAME ${recycleBinKey}-`,
+        },
+        {
+          expression: "request.operation != 'DELETE'",
+          message:
+            'the recycle bin retains this volume, so its storage is not deleted with the PV. Delete it in your storage system, and use `holdfast recycle-bin empty` next time',
+        },
+      ],
+    },
+  },
+  {
+    ...admission,
+    kind: 'ValidatingAdmissionPolicyBinding',
+    spec: { policyName: admission.metadata.name, validationActions: ['Warn'] },
+  },
+]
+
+/** It also runs with `enabled: false`, to unmark the volumes in use and to expire the others. */
+export const recycleBin: Addon = {
+  name: 'recycle-bin',
+  isOn: ({ spec }) => spec.recycleBin !== undefined,
+  manifests: ({ spec }) => (spec.recycleBin ? recycleBinPolicy : []),
+  serve,
+}
+
+function serve({ api, context, reportWaiting, signal }: Duty): void {
+  const declaredRetention = (): string | undefined => binRetentionOf(context.declared().spec)
+  const nudge = nudged(reconcile, (reason) => reportWaiting('volumes', reason), signal)
+  const watch = <Kept>(path: string, essence: (object: KubeObject) => Kept | undefined) =>
+    watchObjects(api, path, {
+      essence,
+      onChange: nudge,
+      reportWaiting: (reason) => reportWaiting(`watching ${path.split('/').at(-1)}`, reason),
+      signal,
+    })
+  const volumes = watch('/api/v1/persistentvolumes', trimVolume)
+  const claims = watch('/api/v1/persistentvolumeclaims', summarizeClaim)
+  const excludedClasses = watch(storageClasses, (found) => (optsOut(found) ? {} : undefined))
+  let retention: string | undefined
+  let dueMs = 0
+
+  async function reconcile(): Promise<void> {
+    retention = declaredRetention()
+    dueMs = Date.now() + resyncEveryMs
+    await forEach(
+      changes(),
+      async ([volume, action]) => void (await changeVolume(await api(), volume, action)),
+    )
+  }
+
+  /** Lazy, so that each decision uses the newest facts. */
+  function* changes(): Generator<[BinVolume, BinAction]> {
+    for (const volume of volumes()?.values() ?? []) {
+      const [known, classes] = [claims(), excludedClasses()]
+      if (!known || !classes || signal.aborted) return
+      const claim = claimStateOf(volume, known, classes)
+      const action = decideVolume(volume, { retention, claim, nowMs: Date.now(), parseTime: Date.parse })
+      dueMs = Math.min(dueMs, deadlineOf(volume, Date.parse) ?? dueMs)
+      if (action) yield [volume, action]
+    }
+  }
+
+  const timer = setInterval(() => {
+    const leftMs = dueMs - Date.now()
+    try {
+      // More time than a resync period is left only if the clock was set back.
+      if (leftMs <= 0 || leftMs > resyncEveryMs || retention !== declaredRetention()) nudge()
+    } catch {
+      // `reconcile` reports that the spec is unreadable.
+      nudge()
+    }
+  }, tickMs)
+  signal.addEventListener('abort', () => clearInterval(timer), { once: true })
+}
+
+/** A volume with the user's own `Retain` is not cached. */
+function trimVolume({ metadata = {}, spec = {}, status = {} }: BinVolume): BinVolume | undefined {
+  const { persistentVolumeReclaimPolicy, storageClassName, claimRef: { namespace, name, uid } = {} } = spec
+  const labels = pick(metadata.labels, [recycleBinKey])
+  if (!labels && persistentVolumeReclaimPolicy !== 'Delete') return undefined
+  const { resourceVersion, deletionTimestamp } = metadata
+  const annotations = pick(metadata.annotations, [recycleBinKey, postponedKey])
+  return {
+    metadata: { name: metadata.name, resourceVersion, deletionTimestamp, labels, annotations },
+    spec: { persistentVolumeReclaimPolicy, storageClassName, claimRef: { namespace, name, uid } },
+    status: { phase: status.phase, lastPhaseTransitionTime: status.lastPhaseTransitionTime },
+  }
+}
+
+function pick<T>(values: Record<string, T> = {}, keys: readonly string[]): Record<string, T> | undefined {
+  const entries = Object.entries(values).filter(([key]) => keys.includes(key))
+  return entries.length > 0 ? Object.fromEntries(entries) : undefined
+}

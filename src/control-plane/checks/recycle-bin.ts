@@ -1,0 +1,115 @@
+import { storageClasses } from '../../agent/addons/default-class.ts'
+import {
+  claimNameOf,
+  claimStateOf,
+  deadlineOf,
+  decideVolume,
+  isExpiring,
+  isInBin,
+  missedAfterMs,
+  optsOut,
+  summarizeClaim,
+} from '../../core/plan/recycle-bin.ts'
+import { volumeOf } from '../../kube/api/node-data.ts'
+import { isTrue, type PersistentVolume } from '../../kube/api/objects.ts'
+import { counted } from '../../spec/nearest.ts'
+import { binRetentionOf } from '../../spec/recycle-bin.ts'
+import { type ApiCheck, passed, warned } from './check.ts'
+import type { ApiContext } from './context.ts'
+
+/** By default, kubelet starts to evict pods at 85%. */
+const fullPercent = 80
+const markedWithinMs = 60_000
+const maxNames = 3
+
+/** Only warns, because the cluster itself is healthy. */
+export const recycleBinCheck: ApiCheck = {
+  name: 'recycle-bin',
+  title: 'Storage: the recycle bin works and fills no disk',
+  async run(context) {
+    const volumes = await context.objects<PersistentVolume>('/api/v1/persistentvolumes')
+    const held = volumes.filter(isInBin)
+    const reserved = held.filter((volume) => !isExpiring(volume) && ageMs(volume) > missedAfterMs)
+    const overdue = held.filter(
+      (volume) => Date.now() - (deadlineOf(volume, Date.parse) ?? Number.NaN) > missedAfterMs,
+    )
+    const empty = '`holdfast recycle-bin empty`'
+    const findings = [
+      ...finding(
+        await fullNodes(context, held),
+        (names) => `it holds volumes on nearly full disks: ${names}. Free space with ${empty}`,
+      ),
+      ...finding(
+        reserved.map(claimNameOf),
+        (names) => `volumes reserved for ${names} never expire. Finish the restore, or run ${empty}`,
+      ),
+      ...finding(
+        [...overdue, ...(await unprotected(context, volumes))].map(claimNameOf),
+        (names) =>
+          `no agent has retained or expired the volumes of ${names}. \`holdfast update cluster\` shows whether the agents are outdated`,
+      ),
+    ]
+    return findings.length > 0
+      ? warned(findings.join('; '))
+      : passed(`holds ${counted(held.length, 'volume')}`)
+  },
+}
+
+const ageMs = ({ metadata, status }: PersistentVolume): number =>
+  Date.now() - Date.parse(status?.lastPhaseTransitionTime ?? metadata?.creationTimestamp ?? '')
+
+function finding(names: readonly string[], describe: (names: string) => string): string[] {
+  const more = names.length > maxNames ? ` and ${names.length - maxNames} more` : ''
+  return names.length > 0 ? [describe(names.slice(0, maxNames).join(', ') + more)] : []
+}
+
+async function unprotected(
+  context: ApiContext,
+  volumes: readonly PersistentVolume[],
+): Promise<PersistentVolume[]> {
+  const retention = binRetentionOf(context.declaration.cluster.spec)
+  const candidates = volumes.filter(
+    (volume) => volume.spec?.persistentVolumeReclaimPolicy === 'Delete' && ageMs(volume) > markedWithinMs,
+  )
+  if (!retention || candidates.length === 0) return []
+  const [claims, classes] = await Promise.all([
+    context.objects('/api/v1/persistentvolumeclaims'),
+    context.objects(storageClasses),
+  ])
+  const known = new Map(
+    claims.map((one) => [`${one.metadata?.namespace}/${one.metadata?.name}`, summarizeClaim(one)]),
+  )
+  const excluded = new Set(classes.filter(optsOut).map(({ metadata }) => metadata?.name))
+  return candidates.filter((volume) => {
+    const claim = claimStateOf(volume, known, excluded)
+    return (
+      decideVolume(volume, { retention, claim, nowMs: Date.now(), parseTime: Date.parse })?.kind === 'mark'
+    )
+  })
+}
+
+async function fullNodes(context: ApiContext, held: readonly PersistentVolume[]): Promise<string[]> {
+  if (held.length === 0) return []
+  const nodes = await context.nodes()
+  const labels = new Map(nodes.map(({ metadata }) => [metadata?.name ?? '', metadata?.labels ?? {}]))
+  // If several nodes share a directory, one of them can speak for its disk.
+  const holders = new Set(
+    held
+      .flatMap((volume) => volumeOf(volume, labels))
+      .flatMap(({ names, source, allows = [] }) => [
+        ...names,
+        ...(source === 'other' ? [] : allows.slice(0, 1)),
+      ]),
+  )
+  const found = nodes.map(async (node) => {
+    const name = node.metadata?.name ?? ''
+    if (!holders.has(name)) return []
+    if (isTrue(node, 'DiskPressure')) return [`${name} (DiskPressure)`]
+    // Other checks report an unreachable kubelet.
+    const stats = await context.kubeletStats(name).catch(() => undefined)
+    const { availableBytes, capacityBytes } = stats?.node?.fs ?? {}
+    const percent = Math.round(100 * (1 - Number(availableBytes) / Number(capacityBytes)))
+    return percent >= fullPercent ? [`${name} (${percent}%)`] : []
+  })
+  return (await Promise.all(found)).flat()
+}

@@ -1,0 +1,117 @@
+import { recycleBinPolicy } from '../../agent/addons/recycle-bin.ts'
+import { diskOf, folderOf } from '../../agent/addons/storage/volumes.ts'
+import { pathOf } from '../../agent/installed/manifest.ts'
+import { InvalidInputError, interrupted, type Problem, warning } from '../../base/errors.ts'
+import { mapLimit } from '../../base/pool.ts'
+import { timestamp } from '../../base/time-limit.ts'
+import { describeLoss } from '../../core/plan/data-loss.ts'
+import { claimNameOf, deadlineOf, isInBin, recycleBinKey } from '../../core/plan/recycle-bin.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import type { PersistentVolume } from '../../kube/api/objects.ts'
+import { changeVolume, readMarkedVolumes } from '../../kube/api/recycle-bin.ts'
+
+export interface RecycledVolume {
+  name: string
+  /** `NAMESPACE/NAME` of its deleted PVC. */
+  claim: string
+  storageClass?: string
+  /** A Kubernetes quantity. */
+  capacity: string
+  /** Missing while a restore has reserved it. */
+  expiresAt?: string
+}
+
+/** By default, every volume in the bin. */
+export interface BinSelection {
+  namespace?: string | undefined
+  volume?: string | undefined
+}
+
+const writesAtOnce = 8
+const unmarkAttempts = 5
+
+function summarize(volume: PersistentVolume): RecycledVolume {
+  const { metadata, spec } = volume
+  const deadlineMs = deadlineOf(volume, Date.parse)
+  return {
+    name: metadata?.name ?? '',
+    claim: claimNameOf(volume),
+    ...(spec?.storageClassName && { storageClass: spec.storageClassName }),
+    capacity: String(spec?.capacity?.['storage'] ?? ''),
+    ...(deadlineMs !== undefined && { expiresAt: timestamp(deadlineMs) }),
+  }
+}
+
+async function readBin(api: KubeApi, { namespace, volume }: BinSelection = {}): Promise<PersistentVolume[]> {
+  const found = (await readMarkedVolumes(api))
+    .filter(isInBin)
+    .filter(({ spec }) => namespace === undefined || spec?.claimRef?.namespace === namespace)
+    .filter(({ metadata }) => volume === undefined || metadata?.name === volume)
+  if (volume !== undefined && found.length === 0)
+    throw new InvalidInputError(
+      `The recycle bin has no volume "${volume}"${namespace === undefined ? '' : ` from the namespace ${namespace}`}`,
+      [],
+      'Nothing was changed. See `holdfast recycle-bin list`.',
+    )
+  return found.sort((one, other) => claimNameOf(one).localeCompare(claimNameOf(other)))
+}
+
+/** @throws InvalidInputError if the selected volume is not in the bin */
+export const listBin = async (api: KubeApi, selection: BinSelection): Promise<RecycledVolume[]> =>
+  (await readBin(api, selection)).map(summarize)
+
+/**
+ * Expires volumes now, so that their provisioners delete them. Skips any that change meanwhile or are being restored.
+ * @throws InvalidInputError if the selected volume is not in the bin
+ */
+export async function emptyBin(
+  api: KubeApi,
+  selection: BinSelection,
+  stop?: AbortSignal,
+): Promise<Record<'volumes' | 'skipped', RecycledVolume[]>> {
+  const found = await readBin(api, selection)
+  const isDone = await mapLimit(found, writesAtOnce, async (volume) => {
+    if (stop?.aborted) throw interrupted('`holdfast recycle-bin list` shows the remaining volumes.')
+    return changeVolume(api, volume, { kind: 'expire' })
+  })
+  const those = (done: boolean) => found.filter((_, index) => isDone[index] === done).map(summarize)
+  return { volumes: those(true), skipped: those(false) }
+}
+
+/**
+ * Names the volumes that stay in the bin when its agents are removed.
+ * @param deleted the IDs of the cloud's PVC disks that are deleted anyway
+ */
+export async function leftoverWarnings(
+  api: KubeApi,
+  remedy: string,
+  deleted: readonly string[] = [],
+): Promise<Problem[]> {
+  const left = (await readBin(api)).filter(
+    (volume) => !deleted.includes(diskOf(volume) ?? folderOf(volume) ?? ''),
+  )
+  if (left.length === 0) return []
+  const names = left.map(summarize).map(({ name, claim, capacity }) => `${name} (${claim}, ${capacity})`)
+  const volumes = describeLoss(names.map((name) => ({ kind: 'volume', name })))
+  return [
+    warning(
+      'data',
+      `${volumes} in the recycle bin will no longer expire, and may keep costing money`,
+      remedy,
+    ),
+  ]
+}
+
+/** For a cluster that Holdfast no longer manages. */
+export const howToUnmark = `find the volumes with \`kubectl get pv -l '${recycleBinKey},${recycleBinKey}!=false'\` and set their reclaim policy to Delete`
+
+/** Restores `Delete` on the volumes in use, and deletes no data. Stop the agents first, or they mark them again. */
+export async function removeBin(api: KubeApi): Promise<void> {
+  for (let attempt = 0; ; attempt++) {
+    const inUse = (await readMarkedVolumes(api)).filter((volume) => !isInBin(volume))
+    if (inUse.length === 0) break
+    if (attempt === unmarkAttempts) throw new Error('An agent is still marking volumes.')
+    await mapLimit(inUse, writesAtOnce, (volume) => changeVolume(api, volume, { kind: 'unmark' }))
+  }
+  for (const manifest of recycleBinPolicy) await api.delete(pathOf(manifest))
+}

@@ -1,0 +1,132 @@
+import { expect, test } from 'vitest'
+import { nodeLosses } from '../../../src/agent/workloads/dead-nodes.ts'
+import { recycleBinCheck } from '../../../src/control-plane/checks/recycle-bin.ts'
+import { dataLoss } from '../../../src/core/plan/data-loss.ts'
+import {
+  decideVolume,
+  postponedKey,
+  recycleBinKey,
+  summarizeClaim,
+} from '../../../src/core/plan/recycle-bin.ts'
+import { readNodeData } from '../../../src/kube/api/node-data.ts'
+
+const nowMs = Date.now()
+const inHours = (hours: number): number => nowMs + hours * 3_600_000
+const stamp = (hours: number | null) => (hours === null ? undefined : new Date(inHours(hours)).toISOString())
+const onNode = { matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['a'] }] }
+
+const volume = ({
+  phase = 'Released',
+  policy = 'Retain',
+  mark = '72h',
+  uid = 'u',
+  at = -1,
+  postponed = null,
+} = {}) => ({
+  metadata: {
+    labels: mark ? { [recycleBinKey]: mark } : {},
+    annotations: { [postponedKey]: stamp(postponed) },
+  },
+  spec: {
+    persistentVolumeReclaimPolicy: policy,
+    claimRef: { namespace: 'shop', name: 'db', uid },
+    nodeAffinity: { required: { nodeSelectorTerms: [onNode] } },
+  },
+  status: { phase, lastPhaseTransitionTime: stamp(at) },
+})
+const decide = (fields: object, situation = {}) =>
+  decideVolume(volume(fields), {
+    retention: '72h',
+    claim: 'missing',
+    nowMs,
+    parseTime: Date.parse,
+    ...situation,
+  })
+const unmarked = { policy: 'Delete', mark: '' }
+const off = { retention: undefined }
+
+test.each([
+  ['new', unmarked, {}, 'mark'],
+  ['marked', {}, {}, undefined],
+  ['with another retention', {}, { retention: '1h' }, 'mark'],
+  ['retained by its user', { mark: '' }, {}, undefined],
+  ['retained by its user, with the bin off', { mark: '' }, off, undefined],
+  ['set back to Delete', { policy: 'Delete' }, {}, 'opt-out'],
+  ['opted out', { policy: 'Delete', mark: 'false' }, {}, undefined],
+  ['opted out, then retained', { mark: 'false' }, off, undefined],
+  ['excluded later', {}, { claim: 'excluded' }, 'unmark'],
+  ['whose excluded PVC has just been deleted', unmarked, { claim: 'missing' }, undefined],
+  ['with the bin off', {}, off, 'unmark'],
+  ['whose PVC has just been deleted, with the bin off', {}, { ...off, claim: 'missing' }, undefined],
+])('a bound volume: %s', (_, fields, situation, kind) => {
+  expect(decide({ phase: 'Bound', ...fields }, { claim: 'included', ...situation })?.kind).toBe(kind)
+})
+
+test.each([
+  ['before its deadline', { at: -71.9 }, {}, undefined],
+  ['at its deadline', { at: -72 }, {}, 'expire'],
+  ['at its deadline, with the bin off', { at: -72 }, off, 'expire'],
+  ['with the bin off', {}, off, undefined],
+  ['with a shorter retention', {}, { retention: '1h' }, undefined],
+  ['with a longer retention', { at: -72 }, { retention: '96h' }, 'mark'],
+  ['already being deleted', unmarked, {}, undefined],
+  ['with a malformed mark', { at: -72, mark: 'keep' }, {}, undefined],
+  ['being restored', { at: -72, uid: '' }, {}, undefined],
+  ['being bound', { at: -72 }, { claim: 'included' }, undefined],
+  ['left by a killed restore', { at: -72, uid: '', phase: 'Available' }, {}, undefined],
+  ['without a release time', { at: null }, {}, 'set-release-time'],
+  ['released in the future', { at: 500 }, {}, undefined],
+  ['postponed', { at: -500, postponed: 24 }, {}, undefined],
+  ['postponed once already', { at: -500, postponed: -5 }, {}, 'expire'],
+  ['postponed before it was restored', { postponed: -5 }, {}, undefined],
+])('a released volume: %s', (_, fields, situation, kind) => {
+  expect(decide(fields, situation)?.kind).toBe(kind)
+})
+
+test('a clock that jumps ahead and back neither deletes a volume nor keeps it for ever', () => {
+  expect(decide({}, { nowMs: inHours(9000) })).toEqual({ kind: 'postpone', toMs: inHours(9024) })
+  expect(decide({ postponed: 9024 })).toEqual({ kind: 'postpone', toMs: inHours(24) })
+})
+
+test("an ephemeral volume's PVC is excluded, but not that of a StatefulSet that scales down", () => {
+  const isExcluded = (name: string) =>
+    summarizeClaim({ metadata: { name, ownerReferences: [{ kind: 'Pod', name: 'db-1' }] } }).isExcluded
+
+  expect([isExcluded('db-1-scratch'), isExcluded('data-db-1')]).toEqual([true, false])
+})
+
+test('a plan names local volumes in the bin, but only one that is being restored prevents a repair', async () => {
+  const volumes = [volume(), volume(), volume(), volume({ phase: 'Available', uid: '' })]
+  const api = {
+    each: async (path, onObject) => (path.endsWith('volumes') ? volumes : []).forEach(onObject),
+  } as never
+  const repair = nodeLosses(async () => api)
+
+  repair.ask(['a'])
+
+  const losses = dataLoss({ machine: { id: 'a' }, group: {}, data: await readNodeData(api, ['a']) })
+  expect(losses.filter(({ kind }) => kind === 'recycled-volume')).toHaveLength(3)
+  await expect.poll(repair.answers).toEqual({ a: [{ kind: 'local-volume', name: 'shop/db' }] })
+})
+
+test.each([
+  ['a disk with space', {}, 50, undefined],
+  ['a full disk', {}, 10, 'warning'],
+  ['a full disk and an empty bin', { phase: 'Bound' }, 10, undefined],
+  ['an unfinished restore', { phase: 'Available', uid: '' }, 50, 'warning'],
+  ['a missed deadline', { at: -80 }, 50, 'warning'],
+  ['a volume that no agent marks', { phase: 'Bound', ...unmarked }, 50, 'warning'],
+  ['a volume that opts out', { phase: 'Bound', policy: 'Delete', mark: 'false' }, 50, undefined],
+])('validate with %s', async (_, fields, availableBytes, note) => {
+  const one = volume(fields)
+  const lists = { persistentvolumes: [one], persistentvolumeclaims: [{ metadata: one.spec.claimRef }] }
+
+  const found = await recycleBinCheck.run({
+    declaration: { cluster: { spec: { recycleBin: {} } } },
+    objects: async (path: string) => lists[path.split('/').at(-1)] ?? [],
+    nodes: async () => [{ metadata: { name: 'a' } }],
+    kubeletStats: async () => ({ node: { fs: { availableBytes, capacityBytes: 100 } } }),
+  } as never)
+
+  expect([found.ok, found.note]).toEqual([true, note])
+})

@@ -1,0 +1,209 @@
+import { join } from 'node:path'
+import { execa } from 'execa'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { recycleBinPolicy } from '../../../src/agent/addons/recycle-bin.ts'
+import { runAddons } from '../../../src/agent/addons/run.ts'
+import { pathOf } from '../../../src/agent/installed/manifest.ts'
+import { kubernetesRecipe } from '../../../src/assets/catalog.ts'
+import { componentVersions } from '../../../src/assets/versions.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
+import { timestamp } from '../../../src/base/time-limit.ts'
+import { createCli } from '../../../src/cli/context.ts'
+import { buildProgram } from '../../../src/cli/program.ts'
+import { postponedKey, recycleBinKey } from '../../../src/core/plan/recycle-bin.ts'
+import type { PersistentVolume } from '../../../src/kube/api/objects.ts'
+import { changeVolume } from '../../../src/kube/api/recycle-bin.ts'
+import { emptyBin, leftoverWarnings, removeBin } from '../../../src/operations/cluster/recycle-bin.ts'
+import { readKubeconfig } from '../../../src/state/pki/kubeconfig.ts'
+import { folderOf } from '../charts/support.ts'
+import { startControlPlane } from './support.ts'
+
+/** No provisioner runs here, so a volume that one would delete stays `Released Delete`. */
+let live: Awaited<ReturnType<typeof startControlPlane>>
+const agent = new AbortController()
+const spec: { recycleBin: object } = { recycleBin: {} }
+const [volumes, claims] = ['/api/v1/persistentvolumes', '/api/v1/namespaces/default/persistentvolumeclaims']
+const optOut = { annotations: { [recycleBinKey]: 'false' } }
+const timeout = 30_000
+
+const read = (name: string) => live.api.get<PersistentVolume>(`${volumes}/${name}`)
+const reserve = (name: string) => live.api.patch(`${volumes}/${name}`, { spec: { claimRef: { uid: null } } })
+const becomes = (name: string, state: string) =>
+  expect
+    .poll(
+      async () => {
+        const { metadata, spec, status } = await read(name)
+        return [status.phase, spec.persistentVolumeReclaimPolicy, metadata.labels?.[recycleBinKey]]
+          .join(' ')
+          .trim()
+      },
+      { timeout },
+    )
+    .toBe(state)
+
+const common = (name: string) => ({ accessModes: ['ReadWriteOnce'], storageClassName: name })
+const claim = (name: string, metadata = {}) =>
+  live.api.create(claims, {
+    metadata: { name, ...metadata },
+    spec: { ...common(name), volumeName: name, resources: { requests: { storage: '1Gi' } } },
+  })
+
+async function provision(name: string, state = 'Bound Retain 72h', metadata = {}, policy = 'Delete') {
+  await live.api.create(volumes, {
+    metadata: { name, annotations: { 'pv.kubernetes.io/provisioned-by': 'disks.example.com' } },
+    spec: {
+      ...common(name),
+      capacity: { storage: '1Gi' },
+      csi: { driver: 'disks.example.com', volumeHandle: name },
+      persistentVolumeReclaimPolicy: policy,
+    },
+  })
+  await claim(name, metadata)
+  await becomes(name, state)
+}
+
+async function release(name: string, state = 'Released Retain 72h') {
+  await live.api.delete(`${claims}/${name}`)
+  await becomes(name, state)
+}
+
+/** `holdfast recycle-bin …`, for a cluster whose API is this control plane. */
+async function command(words: string): Promise<string> {
+  const { server, ca: caPem, cert: certPem, key: keyPem } = await readKubeconfig(live.env.KUBECONFIG)
+  const controlPlane = () => ({ administrator: () => ({ server, caPem, certPem, keyPem }) })
+  const printed: string[] = []
+  const cli = Object.assign(createCli({ env: {}, out: (text) => printed.push(text) } as never), {
+    clusterName: () => 'try',
+    operateOnRunning: (_, name, action) =>
+      action({}, { name, declaration: { cluster: { spec } }, controlPlane }),
+  })
+  await buildProgram(cli).parseAsync(['recycle-bin', ...words.split(' ')], { from: 'user' })
+  return printed.join('')
+}
+
+beforeAll(async () => {
+  live = await startControlPlane()
+  const context = { declared: () => ({ spec }), reportWaiting() {} }
+  void runAddons([], context as never, async () => live.api, agent.signal)
+})
+afterAll(async () => {
+  agent.abort()
+  await live?.stop()
+})
+
+test('a volume outlives its PVC, and a decision from before its restore cannot expire it', async () => {
+  await provision('db')
+  await release('db')
+  const stale = await read('db')
+  const expiresAt = timestamp(Date.parse(stale.status.lastPhaseTransitionTime) + 72 * 3_600_000)
+  expect(JSON.parse(await command('list -o json'))).toEqual([
+    { name: 'db', claim: 'default/db', storageClass: 'db', capacity: '1Gi', expiresAt },
+  ])
+
+  await reserve('db')
+  expect(await changeVolume(live.api, stale, { kind: 'expire' })).toBe(false)
+  await claim('db')
+
+  await becomes('db', 'Bound Retain 72h')
+  await expect(emptyBin(live.api, { volume: 'db' })).rejects.toMatchObject({ exitCode: 2 })
+})
+
+test('a PVC, a class and a volume can opt out, also later', async () => {
+  await provision('early', 'Bound Delete', optOut)
+  await provision('own', 'Bound Retain', optOut, 'Retain')
+  for (const name of ['late', 'class', 'manual']) await provision(name)
+
+  await live.api.patch(`${claims}/late`, { metadata: optOut })
+  await live.api.create('/apis/storage.k8s.io/v1/storageclasses', {
+    metadata: { name: 'class', ...optOut },
+    provisioner: 'disks.example.com',
+  })
+  await live.api.patch(`${volumes}/manual`, { spec: { persistentVolumeReclaimPolicy: 'Delete' } })
+
+  for (const name of ['late', 'class']) await becomes(name, 'Bound Delete')
+  await becomes('manual', 'Bound Delete false')
+  await release('early', 'Released Delete')
+  await release('own', 'Released Retain')
+})
+
+test("a pod's ephemeral volume is left out", async () => {
+  const template = { ...common('web-tmp'), resources: { requests: { storage: '1Gi' } } }
+  await live.api.create('/api/v1/namespaces/default/pods', {
+    metadata: { name: 'web' },
+    spec: {
+      containers: [{ name: 'web', image: 'none' }],
+      volumes: [{ name: 'tmp', ephemeral: { volumeClaimTemplate: { spec: template } } }],
+    },
+  })
+  await expect.poll(() => live.api.tryGet(`${claims}/web-tmp`), { timeout }).toBeDefined()
+  await expect(provision('web-tmp')).rejects.toMatchObject({ reason: 'AlreadyExists' })
+  await becomes('web-tmp', 'Bound Delete')
+
+  await provision('kept')
+
+  await becomes('web-tmp', 'Bound Delete')
+})
+
+test('kubectl warns that Retain changes nothing, and removing the label keeps the volume', async () => {
+  const kubectl = join(
+    await folderOf(kubernetesRecipe(componentVersions(kubernetes.defaultVersion))),
+    'kubectl',
+  )
+  const env = { ...live.env, KUBECACHEDIR: join(live.cli.cwd, 'cache'), NO_PROXY: '*', no_proxy: '*' }
+  const warnings = async (words: string) => (await execa(kubectl, words.split(' '), { env })).stderr
+  const retain = 'patch pv kept -p {"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'
+
+  await expect.poll(() => warnings(retain), { timeout }).toContain(`${recycleBinKey}-`)
+  expect(await warnings('delete pv kept --dry-run=server')).toContain('recycle-bin empty')
+  expect(await warnings(`label pv kept ${recycleBinKey}-`)).toBe('')
+
+  expect(await warnings(retain)).toBe('')
+  await release('kept', 'Released Retain')
+})
+
+test('a long-missed deadline is postponed, and emptying includes what a killed restore left', async () => {
+  for (const name of ['old', 'reserved']) await provision(name).then(() => release(name))
+  await live.api.patch(`${volumes}/old/status`, {
+    status: { lastPhaseTransitionTime: '2020-01-01T00:00:00Z' },
+  })
+  await reserve('reserved')
+  await becomes('reserved', 'Available Retain 72h')
+  await expect
+    .poll(async () => (await read('old')).metadata.annotations[postponedKey], { timeout })
+    .toBeDefined()
+  expect((await emptyBin(live.api, { namespace: 'other' })).volumes).toEqual([])
+
+  expect(await command('list')).toMatch(/default\/reserved .* never/)
+  expect(await command('empty -n default')).toContain('--namespace default --yes')
+
+  const emptied = JSON.parse(await command('empty --yes -o json'))
+
+  expect(emptied.volumes.map(({ name }) => name)).toEqual(['old', 'reserved'])
+  for (const name of ['old', 'reserved']) await becomes(name, 'Released Delete')
+})
+
+test('turning it off unmarks volumes in use, and the others expire on schedule', async () => {
+  await provision('long').then(() => release('long'))
+  spec.recycleBin = { retention: '6s' }
+  await provision('short', 'Bound Retain 6s').then(() => release('short', 'Released Retain 6s'))
+
+  spec.recycleBin = { enabled: false }
+
+  await becomes('db', 'Bound Delete')
+  await becomes('short', 'Released Delete')
+  await becomes('long', 'Released Retain 72h')
+})
+
+test('a release restores the policies, deletes no data, and names what remains', async () => {
+  spec.recycleBin = {}
+  await becomes('db', 'Bound Retain 72h')
+  agent.abort()
+
+  await removeBin(live.api)
+
+  await becomes('db', 'Bound Delete')
+  await becomes('long', 'Released Retain 72h')
+  await becomes('own', 'Released Retain')
+  expect((await leftoverWarnings(live.api, ''))[0].message).toContain('default/long')
+  for (const manifest of recycleBinPolicy) expect(await live.api.tryGet(pathOf(manifest))).toBeUndefined()
+})
