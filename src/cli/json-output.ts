@@ -375,6 +375,7 @@ type FieldChange = { path: string; before?: unknown; after?: unknown } // in the
 
 type BackupDiff = {
   snapshot: string
+  takenAt?: string // not set for a file
   namespace: string
   changes: { object: string; change: 'deleted' | 'changed' | 'added'; fields: FieldChange[] }[]
   unreadable: { type: string; reason: string; in: 'snapshot' | 'cluster' }[]
@@ -382,6 +383,7 @@ type BackupDiff = {
 
 type BackupRestore = {
   snapshot: string
+  takenAt?: string // not set for a file
   namespace: string
   done: boolean // false for a plan
   objects: RestoredObject[]
