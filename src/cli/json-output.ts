@@ -394,7 +394,14 @@ type RestoredObject = {
   action: 'create' | 'overwrite' | 'keep' | 'skip'
   fields: FieldChange[]
   warnings: string[]
-  error?: string
+  error?: string // it was not restored, or did not become ready
+  volume?: string // the existing PV that a PVC binds to
+  readiness?: {
+    ready: number // pods after the wait; 1 for a bound PVC
+    desired: number
+    required: number // at most as many as were ready in the backup
+    reason?: string
+  }
 }
 
 type Member = {

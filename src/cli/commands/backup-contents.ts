@@ -9,7 +9,7 @@ import type { KubeApi } from '../../kube/api/api.ts'
 import type { Cluster, Operation } from '../../operations/operation.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { listOption } from '../options.ts'
+import { listOption, waitOption } from '../options.ts'
 import { printResult } from '../print.ts'
 
 interface SnapshotOptions extends CommonOptions {
@@ -30,6 +30,8 @@ interface RestoreOptions extends CompareOptions {
   as?: string
   overwrite?: boolean
   emptyVolumes?: boolean
+  volumes?: string
+  wait: number
   yes?: boolean
 }
 
@@ -80,6 +82,10 @@ export function registerBackupContents(backup: CliCommand, cli: Cli): void {
     .option('--as <namespace>', 'restore into another namespace, without the volumes and addresses')
     .option('--overwrite', 'overwrite existing objects')
     .option('--empty-volumes', 'create empty volumes for PVCs whose volumes cannot be rebound')
+    .addOption(
+      listOption('--volumes <names>', 'bind these released PVs again, replacing PVCs that were recreated'),
+    )
+    .addOption(waitOption('timeout for the workloads to become ready; 0 does not wait', 300_000, '5m'))
     .option('-y, --yes', 'apply the plan')
     .run((options: RestoreOptions, word?: string) => restore(cli, options, word))
 }
@@ -131,6 +137,8 @@ async function restore(cli: Cli, options: RestoreOptions, word: string | undefin
     objects: options.object?.split(',') ?? [],
     overwrite: !!options.overwrite,
     emptyVolumes: !!options.emptyVolumes,
+    volumes: options.volumes?.split(',') ?? [],
+    waitMs: options.wait,
     yes: !!options.yes,
   }
   const [{ restoreFromSnapshot }, { restoreText }] = await Promise.all([

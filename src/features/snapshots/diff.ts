@@ -1,5 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isObject } from '../../base/shape.ts'
+import { valueAt } from '../../spec/value-at.ts'
+import { isLargeInteger } from './exact-json.ts'
 import { type AnyObject, groupOf, type Item, isDerived, nameOf, portable, typeOf } from './objects.ts'
 import type { Contents, Unreadable } from './read-namespace.ts'
 
@@ -36,8 +38,11 @@ function differences(before: unknown, after: unknown, path: string): FieldChange
     return before.flatMap((one, index) => differences(one, after[index], `${path}[${index}]`))
   const [one = {}, other = {}] = [before, after]
   const keys = isObject(one) && isObject(other) ? Object.keys({ ...one, ...other }) : []
-  if (!isObject(one) || !isObject(other) || keys.length === 0) return [{ path, before, after }]
-  return keys.flatMap((key) => differences(one[key], other[key], path === '' ? key : `${path}.${key}`))
+  if (!isObject(one) || !isObject(other) || keys.length === 0 || [one, other].some(isLargeInteger))
+    return [{ path, before, after }]
+  return keys.flatMap((key) =>
+    differences(valueAt(one, [key]), valueAt(other, [key]), path === '' ? key : `${path}.${key}`),
+  )
 }
 
 /** For a Secret, only labels and the type are shown, because tools copy its values into annotations. */

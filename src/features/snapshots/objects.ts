@@ -1,4 +1,5 @@
 import type { KubeObject } from '../../kube/api/api.ts'
+import { copyOf } from './exact-json.ts'
 
 /** Which parts of each kind of object are compared and restored. Pure. */
 
@@ -16,6 +17,7 @@ export interface AnyObject extends KubeObject {
   kind: string
   metadata: NonNullable<KubeObject['metadata']> & {
     name: string
+    generateName?: string
     ownerReferences?: OwnerReference[]
     finalizers?: string[]
   }
@@ -26,7 +28,13 @@ export interface AnyObject extends KubeObject {
   subjects?: { namespace?: string }[]
   status?: {
     phase?: string
-    conditions?: { type: string; status: string; lastTransitionTime?: string }[]
+    conditions?: {
+      type: string
+      status: string
+      reason?: string
+      message?: string
+      lastTransitionTime?: string
+    }[]
     [field: string]: unknown
   }
 }
@@ -105,8 +113,46 @@ export const isDefaultAccount = (object: AnyObject): boolean => nameOf(object) =
 export const isToken = (object: AnyObject): boolean =>
   typeOf(object) === 'secret' && object.type === 'kubernetes.io/service-account-token'
 
+export const isClaim = (object: AnyObject): boolean => typeOf(object) === 'persistentvolumeclaim'
+
+/** Whether it restricts workloads, which must therefore not run without it. */
+export const isPolicy = (object: AnyObject): boolean =>
+  /^\w*(network|authorization)policy\.|\.(security\.istio\.io|policy\.linkerd\.io|security\.kubearmor\.com)$|^(policy\.kyverno\.io|securitypolicy\.gateway\.envoyproxy\.io)$/.test(
+    typeOf(object),
+  )
+
+/** Whether the original may still be running. */
+export const isCopy = (facts: { isBeside: boolean; isOtherCluster: boolean }): boolean =>
+  facts.isBeside || facts.isOtherCluster
+
+export type Volume = Record<string, { readOnly?: boolean; claimName?: string }>
+
+/** The volumes of a pod, or of a workload's pod template. */
+export function podVolumes({ spec }: Pick<AnyObject, 'spec'>): Volume[] {
+  const template = (spec?.['jobTemplate'] ?? spec?.['template']) as Pick<AnyObject, 'spec'> | undefined
+  const volumes = template ? podVolumes(template) : spec?.['volumes']
+  return Array.isArray(volumes) ? volumes : []
+}
+
+export const mounts = (workload: AnyObject, claim: string): boolean =>
+  podVolumes(workload).some((volume) => volume['persistentVolumeClaim']?.claimName === claim)
+
+/** The template from which a StatefulSet would create a PVC of this name. */
+export function templateOfClaim(set: AnyObject, claim: string): AnyObject | undefined {
+  if (typeOf(set) !== 'statefulset.apps') return undefined
+  const templates = (set.spec?.['volumeClaimTemplates'] ?? []) as AnyObject[]
+  const stem = /^(.*)-\d+$/.exec(claim)?.[1]
+  return templates.find(({ metadata }) => stem === `${metadata.name}-${set.metadata.name}`)
+}
+
 /** Objects of these types are short-lived. */
-export const transientTypes = ['event', 'event.events.k8s.io', 'lease.coordination.k8s.io']
+export const transientTypes = [
+  'event',
+  'event.events.k8s.io',
+  'lease.coordination.k8s.io',
+  'leasecandidate.coordination.k8s.io',
+  'podcertificaterequest.certificates.k8s.io',
+]
 
 /** Every apiserver, including the one that serves a snapshot, writes its own CAs and port to these. */
 const ofApiservers = [
@@ -136,7 +182,7 @@ export function isDerived(object: AnyObject, all: readonly AnyObject[]): boolean
   return isOfPod || nameOf(object) === 'configmap/kube-root-ca.crt'
 }
 
-const without = <T>(
+export const without = <T>(
   record: Record<string, T> | undefined,
   isDropped: (key: string) => boolean,
 ): Record<string, T> | undefined => {
@@ -153,12 +199,13 @@ const isJobUid = (label: string): boolean =>
 
 /** Strips what does not survive recreating an object: its UID, owners, status, and anything derived from its UID. */
 export function portable(object: AnyObject): AnyObject {
-  const { status: _status, metadata, ...rest } = structuredClone(object)
-  const { name, labels, annotations, finalizers } = metadata
+  const { status: _status, metadata, ...rest } = copyOf(object)
+  const { name, generateName, labels, annotations, finalizers } = metadata
   const copy: AnyObject = {
     ...rest,
     metadata: {
       name,
+      generateName,
       labels,
       finalizers,
       annotations: without(
@@ -179,5 +226,5 @@ export function portable(object: AnyObject): AnyObject {
     template.metadata.labels = without(template.metadata.labels, isJobUid)
     copy.metadata.labels = without(labels, isJobUid)
   }
-  return JSON.parse(JSON.stringify(copy))
+  return copyOf(copy)
 }

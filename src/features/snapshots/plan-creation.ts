@@ -1,39 +1,35 @@
-import { addressAnnotation } from '../../agent/addons/load-balancer/addresses.ts'
-import { planClaim } from './claims.ts'
+import { planClaim, volumeNameOf } from './claims.ts'
 import {
   type AnyObject,
   addressFields,
   type Item,
+  isCopy,
   isFinishedJob,
   isToken,
   nameOf,
   restoredFrom,
   typeOf,
   unfinished,
+  without,
 } from './objects.ts'
+import { operatorWarning, planSkip } from './skips.ts'
 import type { RestoreFacts, Step } from './step.ts'
 
 /** The step for an object that is missing from the cluster. Pure. @param wanted the object as `portable` returns it */
 export function planCreation(item: Item, wanted: AnyObject, facts: RestoreFacts): Step {
   const { object: past, resource } = item
-  const reason = facts.named.includes(nameOf(past)) ? undefined : whySkipped(item, facts)
-  if (reason)
-    return {
-      action: 'skip',
-      item,
-      object: wanted,
-      fields: [],
-      warning: `${reason}. Specify it with --object to restore it`,
-    }
-  const { changes, warning, released } = changesOf(past, facts)
+  const skip = planSkip(item, facts)
+  if (skip) return { action: 'skip', item, object: wanted, fields: [], ...skip }
+  const { changes, dropped, ...rest }: Changes = resource.isCustom
+    ? { warning: operatorWarning(item) }
+    : changesOf(past, facts)
   const hasStatus = resource.isCustom && past.status !== undefined
   const needsMore = hasStatus || isFinishedJob(past) || (past.metadata.ownerReferences ?? []).length > 0
   const annotations = {
-    ...wanted.metadata.annotations,
+    ...without(wanted.metadata.annotations, (key) => dropped?.test(key) === true),
     [restoredFrom]: past.metadata.uid ?? '',
     ...(needsMore && { [unfinished]: 'true' }),
   }
-  if (facts.isBeside) Reflect.deleteProperty(annotations, addressAnnotation)
   const object = {
     ...wanted,
     metadata: { ...wanted.metadata, annotations },
@@ -41,54 +37,28 @@ export function planCreation(item: Item, wanted: AnyObject, facts: RestoreFacts)
     // Without a status subresource, the status is an ordinary field.
     ...(hasStatus && { status: past.status }),
   }
-  return { action: 'create', item, object, fields: [], warning, released }
+  return { action: 'create', item, object, fields: [], ...rest }
 }
 
-const routeTypes = /^(ingress\.networking\.k8s\.io|\w+route\.gateway\.networking\.k8s\.io)$/
-
-function whySkipped({ object, resource }: Item, { isBeside, nowMs }: RestoreFacts): string | undefined {
-  const type = typeOf(object)
-  if (type === 'pod' && object.spec?.['restartPolicy'] !== 'Always')
-    return 'it may have finished since the snapshot, and would run again'
-  if (isFinishedJob(object) && expiryOf(object) < nowMs) return 'its TTL has expired'
-  if (!isBeside) return undefined
-  if (type === 'secret' && object.type === 'helm.sh/release.v1')
-    return 'it would make `helm uninstall` of the copy delete the original'
-  if (podVolumes(object).some(isShared)) return "it would write to the original's storage"
-  if (routeTypes.test(type)) return "it would take the original's traffic"
-  return resource.isCustom ? 'its operator could change or delete what belongs to the original' : undefined
+interface Changes extends Pick<Step, 'warning' | 'obstacle' | 'volume'> {
+  /** To the spec. */
+  changes?: object
+  /** Matches the annotations to leave out. */
+  dropped?: RegExp
 }
 
-type Volume = Record<string, { readOnly?: boolean }>
+/** Annotations that tell an operator that a volume has been filled, or what to fill it with. */
+const contentAnnotation = /^(cnpg\.io\/pvcStatus$|cdi\.kubevirt\.io\/storage\.)/
 
-/** The volumes of a pod, or of a workload's pod template. */
-function podVolumes({ spec }: Pick<AnyObject, 'spec'>): Volume[] {
-  const template = (spec?.['jobTemplate'] ?? spec?.['template']) as Pick<AnyObject, 'spec'> | undefined
-  const volumes = template ? podVolumes(template) : spec?.['volumes']
-  return Array.isArray(volumes) ? volumes : []
-}
+/** Annotations that request an address or a DNS name, or that add a Service to a load balancer or mesh. */
+const trafficAnnotation =
+  /dns|hostname|load-?balancer|metallb|purelb|kube-vip|ipam|cilium|tailscale|consul|ambassador|cloud\.google\.com\/neg/i
 
-/** Volume types whose data a copy does not share with the original. */
-const ownSources =
-  'configMap secret downwardAPI projected emptyDir ephemeral image persistentVolumeClaim'.split(' ')
+const unset = (fields: readonly string[]): object =>
+  Object.fromEntries(fields.map((field) => [field, undefined]))
 
-const isShared = ({ name: _name, ...sources }: Volume): boolean =>
-  Object.entries(sources).some(([kind, source]) => !ownSources.includes(kind) && !source?.readOnly)
-
-function expiryOf({ spec, status }: AnyObject): number {
-  const times = (status?.conditions ?? []).map(({ lastTransitionTime = '' }) =>
-    Date.parse(lastTransitionTime),
-  )
-  return Math.max(...times) + 1000 * Number(spec?.['ttlSecondsAfterFinished'] ?? Number.POSITIVE_INFINITY)
-}
-
-/** @returns `changes` to its spec */
-function changesOf(
-  past: AnyObject,
-  facts: RestoreFacts,
-): Pick<Step, 'warning' | 'released'> & { changes?: object } {
+function changesOf(past: AnyObject, facts: RestoreFacts): Changes {
   const { spec = {} } = past
-  const isCopy = facts.isBeside || facts.isOtherCluster
   const suspended = { suspend: true }
   if (isToken(past)) return { warning: 'it gets a new token, and the old one no longer works' }
   switch (typeOf(past)) {
@@ -99,29 +69,52 @@ function changesOf(
         warning: 'it may have finished since the snapshot, so it is suspended until you resume it',
       }
     case 'cronjob.batch':
-      return isCopy && !spec['suspend'] ? { changes: suspended, warning: 'the copy is suspended' } : {}
+      return isCopy(facts) && !spec['suspend'] ? { changes: suspended, warning: 'the copy is suspended' } : {}
     case 'pod':
       // Its previous node may be gone or cordoned, so reschedule the pod, unless it has hostPath data there.
       return (spec['volumes'] as object[] | undefined)?.some((volume) => 'hostPath' in volume)
         ? {}
         : { changes: { nodeName: undefined } }
     case 'service':
-      return facts.isBeside ? { changes: withoutAddresses(past) } : { warning: previousAddressWarning(past) }
+      return staysInternal(past, facts) ? internal(past, facts) : { warning: previousAddressWarning(past) }
     case 'persistentvolumeclaim': {
-      const volume = facts.volumes.get(String(spec['volumeName']))
-      const { volumeName, ...rest } = planClaim({ ...facts, claim: past, volume, isCopy })
-      return { changes: { volumeName }, ...rest }
+      const { volumeName, ...rest } = planClaim(past, facts)
+      return volumeName === undefined && (facts.allowsEmpty || volumeNameOf(past))
+        ? {
+            changes: unset(['volumeName', 'dataSource', 'dataSourceRef']),
+            dropped: contentAnnotation,
+            ...rest,
+          }
+        : { changes: { volumeName }, ...rest }
     }
     default:
       return {}
   }
 }
 
-/** Drops a Service's IPs and node ports, which the original still uses. */
-function withoutAddresses({ spec = {} }: AnyObject): object {
-  const fields = [...(spec['clusterIP'] === 'None' ? [] : addressFields), 'externalIPs', 'loadBalancerIP']
+/** A copy of a Service must not get the original's traffic. In another cluster, the user may want just that. */
+export const staysInternal = (service: AnyObject, facts: RestoreFacts): boolean =>
+  facts.isBeside || (facts.isOtherCluster && !facts.named.includes(nameOf(service)))
+
+const externalFields =
+  'externalIPs externalTrafficPolicy healthCheckNodePort allocateLoadBalancerNodePorts loadBalancerIP loadBalancerClass loadBalancerSourceRanges'.split(
+    ' ',
+  )
+
+function internal({ spec = {}, metadata }: AnyObject, { isBeside }: RestoreFacts): Changes {
+  const fields = [...(isBeside && spec['clusterIP'] !== 'None' ? addressFields : []), ...externalFields]
   const ports = (spec['ports'] as object[] | undefined)?.map((port) => ({ ...port, nodePort: undefined }))
-  return { ...Object.fromEntries(fields.map((field) => [field, undefined])), ports }
+  const hasNodePorts = ['NodePort', 'LoadBalancer'].includes(String(spec['type']))
+  const isExposed =
+    hasNodePorts ||
+    spec['externalIPs'] ||
+    Object.keys(metadata.annotations ?? {}).some((key) => trafficAnnotation.test(key))
+  const remedy = isBeside ? '' : '. Specify it with --object and --overwrite to expose it'
+  return {
+    changes: { ...unset(fields), ports, ...(hasNodePorts && { type: 'ClusterIP' }) },
+    dropped: trafficAnnotation,
+    warning: isExposed ? `the copy is only reachable inside the cluster${remedy}` : undefined,
+  }
 }
 
 function previousAddressWarning({ status }: AnyObject): string | undefined {

@@ -1,15 +1,20 @@
-import { howToGetEmpty, howToRetain } from './claims.ts'
+import { checkClaim, chosenVolume, howToRetain, planReplacement, podsUsing, volumeNameOf } from './claims.ts'
 import { changedFields } from './diff.ts'
 import {
   type AnyObject,
   addressFields,
   historyTypes,
   type Item,
+  isClaim,
+  isCopy,
   isToken,
+  nameOf,
   restoredFrom,
   typeOf,
   unfinished,
 } from './objects.ts'
+import { planCreation, staysInternal } from './plan-creation.ts'
+import { planSkip } from './skips.ts'
 import type { RestoreFacts, Step } from './step.ts'
 
 /** Never overwritten: Kubernetes would reject the change, or a PVC would lose its volume. */
@@ -17,12 +22,18 @@ const unchangeable = [...historyTypes, 'namespace', 'persistentvolumeclaim', 'po
 
 /** The step for an object that exists in the cluster. Pure. @param wanted the object as `portable` returns it */
 export function planExisting(item: Item, wanted: AnyObject, live: AnyObject, facts: RestoreFacts): Step {
+  const chosen = isClaim(live) && chosenVolume(live, facts)
+  if (chosen && chosen !== volumeNameOf(live)) {
+    const creation = planCreation(item, wanted, facts)
+    const fields = changedFields(creation.object, live)
+    return { ...creation, action: 'replace', live, fields, ...planReplacement(live, facts) }
+  }
   const type = typeOf(wanted)
   const { annotations = {} } = live.metadata
   const keepsScale = wouldDeleteClaims(wanted, live)
   const keptFields = [
     ...(type === 'service' ? addressFields : []),
-    ...(type === 'cronjob.batch' && (facts.isBeside || facts.isOtherCluster) ? ['suspend'] : []),
+    ...(type === 'cronjob.batch' && isCopy(facts) ? ['suspend'] : []),
     ...(keepsScale ? ['replicas', 'ordinals'] : []),
   ]
   const marks = Object.entries(annotations).filter(([key]) => key === restoredFrom || key === unfinished)
@@ -38,36 +49,51 @@ export function planExisting(item: Item, wanted: AnyObject, live: AnyObject, fac
     },
     status: live.status,
   }
-  const step = { item, object, fields: changedFields(object, live) }
-  if (live.metadata.deletionTimestamp) {
-    const volume = facts.volumes.get(String(live.spec?.['volumeName']))
-    const obstacle = `it is being deleted. ${howToRetain(volume ? [volume] : [])}Wait until it is gone`
-    return { ...step, action: 'keep', obstacle }
-  }
-  // Overwriting a copy of a Service would give it the original's addresses.
-  const isFixed = unchangeable.includes(type) || isToken(wanted) || (type === 'service' && facts.isBeside)
+  const step = { item, object, live, fields: changedFields(object, live) }
+  if (live.metadata.deletionTimestamp)
+    return {
+      ...step,
+      action: 'keep',
+      obstacle: `it is being deleted. ${beforeDeletion(live, facts)}Wait until it is gone`,
+    }
+  const isFixed =
+    unchangeable.includes(type) || isToken(wanted) || (type === 'service' && staysInternal(wanted, facts))
   if (facts.overwrites && step.fields.length > 0 && !isFixed) {
+    const skip = planSkip(item, facts)
+    if (skip) return { ...step, action: 'keep', ...skip }
     const ofScale = keepsScale ? 'it keeps its replicas, because scaling down would delete PVCs' : undefined
     const warning = item.resource.isCustom
       ? 'its operator will act on this change, which may delete something'
-      : ofScale
+      : (ofScale ?? restartWarning(live, facts))
     return { ...step, action: 'overwrite', warning }
   }
-  const warning = type === 'persistentvolumeclaim' ? whyWithoutData(wanted, live) : undefined
-  return { ...step, action: annotations[unfinished] ? 'finish' : 'keep', warning }
+  return {
+    ...step,
+    action: annotations[unfinished] ? 'finish' : 'keep',
+    ...(isClaim(live) && checkClaim(item.object, live, facts)),
+  }
+}
+
+/** What the user must do about an object that is being deleted. Empty if waiting is enough. */
+export function beforeDeletion(live: AnyObject, facts: RestoreFacts): string {
+  if (!isClaim(live)) return ''
+  const pods = podsUsing(live, facts.live.values()).filter(
+    ({ metadata, spec }) => spec?.['nodeName'] && !metadata.deletionTimestamp,
+  )
+  const unblock = pods.length > 0 ? `It remains until you delete ${pods.map(nameOf).join(', ')}. ` : ''
+  return `${facts.allowsEmpty ? '' : howToRetain([live], facts.volumes)}${unblock}`
+}
+
+function restartWarning(object: AnyObject, { live }: RestoreFacts): string | undefined {
+  const isReader = (one: AnyObject): boolean =>
+    typeOf(one) === 'pod' && JSON.stringify(one.spec).includes(`"${object.metadata.name}"`)
+  return ['configmap', 'secret'].includes(typeOf(object)) && [...live.values()].some(isReader)
+    ? 'running pods may keep its current values until you restart them'
+    : undefined
 }
 
 function wouldDeleteClaims({ spec = {} }: AnyObject, live: AnyObject): boolean {
   const { whenScaled } = (spec['persistentVolumeClaimRetentionPolicy'] ?? {}) as { whenScaled?: string }
   const isShifted = JSON.stringify(spec['ordinals']) !== JSON.stringify(live.spec?.['ordinals'])
   return whenScaled === 'Delete' && (isShifted || Number(spec['replicas']) < Number(live.spec?.['replicas']))
-}
-
-function whyWithoutData(past: AnyObject, { metadata, spec, status }: AnyObject): string | undefined {
-  const [then, now] = [past.spec?.['volumeName'], spec?.['volumeName']]
-  if (status?.phase === 'Pending' && now && metadata.annotations?.[restoredFrom])
-    return `it has no volume yet. ${howToGetEmpty}`
-  return then && then !== now
-    ? `it is no longer bound to volume ${then}, so its data does not match the snapshot`
-    : undefined
 }

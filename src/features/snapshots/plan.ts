@@ -4,6 +4,7 @@ import {
   historyTypes,
   type Item,
   isDefaultAccount,
+  isPolicy,
   nameOf,
   nameOfOwner,
   portable,
@@ -22,15 +23,16 @@ const inputs = [
   'role.rbac.authorization.k8s.io',
   'rolebinding.rbac.authorization.k8s.io',
   'networkpolicy.networking.k8s.io',
-  'limitrange',
-  'resourcequota',
   'secret',
   'configmap',
   'persistentvolumeclaim',
   'service',
+  // These come last, because they may reject objects that are older than they are.
+  'limitrange',
+  'resourcequota',
 ]
 
-export const isInput = (object: AnyObject): boolean => inputs.includes(typeOf(object))
+export const isInput = (object: AnyObject): boolean => inputs.includes(typeOf(object)) || isPolicy(object)
 
 /** Dependents come before their owners. A Deployment that found no ReplicaSet would start a new history. */
 function inOrder(items: readonly Item[]): Item[] {
@@ -40,8 +42,12 @@ function inOrder(items: readonly Item[]): Item[] {
     const owners = (object.metadata.ownerReferences ?? []).map(({ uid }) => byUid.get(uid))
     return 1 + Math.max(0, ...owners.map((owner) => depthOf(owner, [...seen, object])))
   }
-  const rankOf = ({ object }: Item): number =>
-    isInput(object) ? inputs.indexOf(typeOf(object)) : Number.MAX_SAFE_INTEGER - depthOf(object)
+  const rankOf = ({ object }: Item): number => {
+    // A bare pod has passed the limits already, or is older than they are.
+    if (typeOf(object) === 'pod') return inputs.indexOf('limitrange') - 0.5
+    if (!isInput(object)) return Number.MAX_SAFE_INTEGER - depthOf(object)
+    return inputs.indexOf(isPolicy(object) ? 'networkpolicy.networking.k8s.io' : typeOf(object))
+  }
   return items.toSorted((one, other) => rankOf(one) - rankOf(other))
 }
 

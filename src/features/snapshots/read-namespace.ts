@@ -1,8 +1,9 @@
 import { messageOf } from '../../base/errors.ts'
 import { mapLimit } from '../../base/pool.ts'
-import type { KubeApi } from '../../kube/api/api.ts'
+import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
 import type { ApiService } from '../../kube/api/objects.ts'
 import type { KeyValues } from '../../kube/etcd/key-values.ts'
+import { isRounded, parseExact } from './exact-json.ts'
 import {
   type AnyObject,
   apiVersionOf,
@@ -40,7 +41,7 @@ export interface Contents {
 }
 
 /** On existing hosts, each connection is an SSH session. */
-const maxConcurrentRequests = 4
+export const maxConcurrentRequests = 4
 
 interface ResourceList {
   resources: {
@@ -57,7 +58,7 @@ export const typeOfResource = (resource: Resource): string =>
   typeOf({ apiVersion: apiVersionOf(resource), kind: resource.kind })
 
 /** Lists each resource in its preferred version. Skips aggregated APIs, which store their objects elsewhere. */
-async function discover(api: KubeApi, unreadable: Unreadable[]): Promise<Resource[]> {
+async function discover({ api, etcd }: Side, unreadable: Unreadable[]): Promise<Resource[]> {
   const { items } = await api.list<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices')
   const aggregated = items.flatMap(({ spec }) => (spec?.service ? [`${spec.group}/${spec.version}`] : []))
   const custom = items.flatMap(({ metadata, spec }) =>
@@ -77,7 +78,9 @@ async function discover(api: KubeApi, unreadable: Unreadable[]): Promise<Resourc
     const { resources } = await api
       .get<ResourceList>(rootOf(apiVersion))
       .catch((error: unknown): ResourceList => {
-        unreadable.push({ type: group, reason: messageOf(error) })
+        // A live cluster's discovery briefly lists a CRD that has just been deleted.
+        if (etcd || !isKubeReason(error, 'NotFound'))
+          unreadable.push({ type: group, reason: messageOf(error) })
         return { resources: [] }
       })
     return resources
@@ -98,6 +101,9 @@ async function discover(api: KubeApi, unreadable: Unreadable[]): Promise<Resourc
   return [...Map.groupBy(lists.flat(), typeOfResource).values()].flatMap((same) => same.slice(0, 1))
 }
 
+const getExact = async (api: KubeApi, path: string): Promise<AnyObject> =>
+  parseExact(await api.rawGet(path, { accept: 'application/json' }))
+
 /** Adds apiVersion and kind, which list items omit. */
 async function listed(api: KubeApi, resource: Resource, namespace: string): Promise<AnyObject[]> {
   const objects: AnyObject[] = []
@@ -105,7 +111,9 @@ async function listed(api: KubeApi, resource: Resource, namespace: string): Prom
   await api.each<AnyObject>(collectionOf(resource, namespace), (object) =>
     objects.push({ ...object, ...type }),
   )
-  return objects
+  return mapLimit(objects, 1, async (object) =>
+    isRounded(object) ? getExact(api, pathOf({ resource, object }, namespace)) : object,
+  )
 }
 
 /**
@@ -114,14 +122,16 @@ async function listed(api: KubeApi, resource: Resource, namespace: string): Prom
  */
 async function stored(etcd: KeyValues, { group, plural }: Resource, namespace: string): Promise<AnyObject[]> {
   const { items } = await etcd.range(`/registry/${group}/${plural}/${namespace}/`)
-  return items.every(({ value }) => value.startsWith('{')) ? items.map(({ value }) => JSON.parse(value)) : []
+  return items.every(({ value }) => value.startsWith('{'))
+    ? items.map(({ value }) => parseExact<AnyObject>(value))
+    : []
 }
 
 /** Reads all objects of a namespace. What cannot be read is listed as unreadable. */
 export async function readNamespace({ api, etcd }: Side, name: string): Promise<Contents> {
   const unreadable: Unreadable[] = []
   const namespace = await api.tryGet<AnyObject>(`/api/v1/namespaces/${name}`)
-  const resources = await discover(api, unreadable)
+  const resources = await discover({ api, etcd }, unreadable)
   const wanted = resources.filter(
     (one) => namespace && one.isNamespaced && !transientTypes.includes(typeOfResource(one)),
   )
@@ -159,7 +169,7 @@ export async function inVersionsOf(
     if (apiVersion === object.apiVersion) return item
     const path = pathOf({ resource, object: { ...object, apiVersion } }, namespace)
     // If that version is no longer served, the diff shows it.
-    return { resource, object: await api.get<AnyObject>(path).catch(() => object) }
+    return { resource, object: await getExact(api, path).catch(() => object) }
   })
   return { ...live, items }
 }

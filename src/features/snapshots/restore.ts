@@ -1,12 +1,15 @@
 import { HoldfastError } from '../../base/errors.ts'
-import { asStep } from '../../base/events.ts'
+import { asStep, type Report, warn } from '../../base/events.ts'
+import { printable } from '../../base/printable.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { Operation } from '../../operations/operation.ts'
-import { applyRestore, type Outcome, volumesPath } from './apply.ts'
+import { applyRestore } from './apply.ts'
 import { howToRetain } from './claims.ts'
 import { diffNamespace, type FieldChange, type NamespaceDiff, ownItems } from './diff.ts'
-import { type AnyObject, collectionOf, type Item, nameOf, type Resource, typeOf } from './objects.ts'
+import { withRefusals } from './dry-run.ts'
+import { type AnyObject, collectionOf, type Item, isClaim, nameOf, type Resource, typeOf } from './objects.ts'
 import { planRestore } from './plan.ts'
+import { beforeDeletion } from './plan-existing.ts'
 import {
   type Contents,
   inVersionsOf,
@@ -15,8 +18,13 @@ import {
   typeOfResource,
   type Unreadable,
 } from './read-namespace.ts'
+import { hasReadiness } from './readiness.ts'
 import { notInSnapshot, resolveName, withDependents } from './scope.ts'
-import type { RestoreFacts, Step } from './step.ts'
+import type { Outcome, Readiness, RestoreFacts, Step } from './step.ts'
+import { readStorage, unclaimedWarnings } from './storage.ts'
+import { pathIn, type Target } from './target.ts'
+import { readVolumes, reserveVolumes, volumesMissing } from './volumes.ts'
+import { waitForWorkloads, waitUntilGone } from './wait.ts'
 
 export interface Sides {
   past: Side
@@ -33,6 +41,10 @@ export interface RestoreOptions {
   as: string | undefined
   overwrite: boolean
   emptyVolumes: boolean
+  /** PVs to bind to the PVCs that they belonged to, even if those have been recreated. */
+  volumes: readonly string[]
+  /** The limit for all waiting. With 0, the workloads are not checked. */
+  waitMs: number
   /** If false, the restore is only planned. */
   yes: boolean
 }
@@ -45,6 +57,10 @@ export interface RestoredObject {
   fields: FieldChange[]
   warnings: string[]
   error?: string
+  /** PVCs only: the existing PV that it binds to. */
+  volume?: string
+  /** Workloads and PVCs only, after the wait. */
+  readiness?: Readiness
 }
 
 /** @throws HoldfastError `other-cluster` unless that is allowed */
@@ -82,7 +98,8 @@ export async function diffWithSnapshot(
 
 /**
  * Restores a namespace's objects from a snapshot. It is safe to kill and rerun.
- * @throws HoldfastError `other-cluster`, `object-not-found`, `objects-unreadable`, `namespace-terminating`
+ * @throws HoldfastError `other-cluster`, `object-not-found`, `objects-unreadable`, `namespace-terminating`,
+ * `volume-missing`
  */
 export async function restoreFromSnapshot(
   { report, stop }: Pick<Operation, 'report' | 'stop'>,
@@ -101,17 +118,110 @@ export async function restoreFromSnapshot(
         remedy: `Use a backup from before ${past.namespace.metadata.deletionTimestamp}.`,
       },
     )
-  if (live.namespace?.metadata.deletionTimestamp) {
-    const first = howToRetain([...(await volumesOf(sides.live, live.items)).values()])
-    throw new HoldfastError('namespace-terminating', `The namespace ${namespace} is still being deleted`, {
+  const deadlineMs = performance.now() + options.waitMs
+  const target: Target = {
+    api: sides.live,
+    namespace,
+    resources: past.resources,
+    stop,
+    deadlineMs,
+    progress: () => {},
+  }
+  const read = (now: Contents) => readFacts(sides, past, now, options, isOther)
+  const facts = await afterDeletions(report, target, { past, live, read }, options)
+  const steps = await withRefusals(target, planRestore(facts), options.yes)
+  const outcomes = new Map<Step, Outcome>(steps.map((step) => [step, { error: step.obstacle, warnings: [] }]))
+  for (const warning of unclaimedWarnings(facts)) warn(report, printable(warning))
+  if (options.yes) {
+    const lost = steps.filter(
+      ({ action, object, obstacle }) => action === 'create' && isClaim(object) && obstacle,
+    )
+    if (lost.length > 0)
+      throw volumesMissing(lost.map(({ object, obstacle }) => `${nameOf(object)}: ${obstacle}`))
+    await asStep(report, 'restore', `Restore objects of ${namespace}`, async (progress) => {
+      await reserveVolumes(target, steps)
+      await applyRestore({ ...target, progress }, outcomes)
+    })
+    const pods = objectsOf(past).filter((object) => typeOf(object) === 'pod')
+    if (options.waitMs > 0) await reportWait(report, target, outcomes, pods)
+  }
+  return [...outcomes].map(([step, outcome]) => described(step, outcome))
+}
+
+const objectsOf = ({ items }: Pick<Contents, 'items'>): AnyObject[] => items.map(({ object }) => object)
+
+async function reportWait(
+  report: Report,
+  target: Target,
+  outcomes: ReadonlyMap<Step, Outcome>,
+  pastPods: readonly AnyObject[],
+): Promise<void> {
+  if (![...outcomes].some(([{ item }, { canRetry }]) => canRetry || hasReadiness(item, pastPods))) return
+  const hasFailed = () => [...outcomes.values()].some(({ error }) => error !== undefined)
+  const judged: Report = (event) =>
+    report(
+      event.type === 'step-finished' && hasFailed()
+        ? { type: 'step-failed', id: event.id, error: 'the restore is incomplete' }
+        : event,
+    )
+  await asStep(judged, 'restore-wait', `Wait for the workloads of ${target.namespace}`, (progress) =>
+    waitForWorkloads({ ...target, progress }, outcomes, pastPods),
+  )
+}
+
+/** The facts once the namespace or the objects that are being deleted are gone. A plan assumes that they are. */
+async function afterDeletions(
+  report: Report,
+  target: Target,
+  { past, live, read }: { past: Contents; live: Contents; read(now: Contents): Promise<RestoreFacts> },
+  { yes, emptyVolumes }: RestoreOptions,
+): Promise<RestoreFacts> {
+  const { api, namespace } = target
+  const terminating = (first = ''): HoldfastError =>
+    new HoldfastError('namespace-terminating', `The namespace ${namespace} is still being deleted`, {
       remedy: `${first}Wait until it is gone. \`kubectl describe namespace ${namespace}\` shows what is blocking it.`,
     })
+  const isTerminating = live.namespace?.metadata.deletionTimestamp !== undefined
+  if (isTerminating && !emptyVolumes) {
+    const claims = objectsOf(live).filter(isClaim)
+    const first = howToRetain(claims, await readVolumes(api, namespace, claims))
+    if (first) throw terminating(first)
   }
+  const facts = await read(isTerminating ? { ...live, namespace: undefined, items: [] } : live)
+  const going = planRestore(facts).filter(
+    (step) =>
+      step.action === 'keep' && step.live?.metadata.deletionTimestamp && !beforeDeletion(step.live, facts),
+  )
+  const paths = isTerminating
+    ? [`/api/v1/namespaces/${namespace}`]
+    : going.map((step) => pathIn(target, step))
+  if (paths.length === 0) return facts
+  if (!yes) {
+    warn(report, `A deletion in ${namespace} is still in progress. The restore will wait for it.`)
+    return {
+      ...facts,
+      live: new Map([...facts.live].filter(([, one]) => !going.some((step) => step.live === one))),
+    }
+  }
+  await asStep(report, 'restore-deletion', `Wait for the deletion in ${namespace}`, async (progress) => {
+    if ((await waitUntilGone({ ...target, progress }, paths)) && isTerminating) throw terminating()
+  })
+  return read(await inVersionsOf(api, past, await readNamespace({ api }, namespace), namespace))
+}
+
+async function readFacts(
+  sides: Sides,
+  past: Contents,
+  live: Contents,
+  options: RestoreOptions,
+  isOther: boolean,
+): Promise<RestoreFacts> {
+  const namespace = options.as ?? options.namespace
   const named = options.objects.map((word) => resolveName(past, word))
   const items = inScope(past, live, named)
   const home = past.resources.filter(({ plural }) => plural === 'namespaces').slice(0, 1)
-  const liveObjects = [...(live.namespace ? [live.namespace] : []), ...live.items.map(({ object }) => object)]
-  const facts: RestoreFacts = {
+  const liveObjects = [...(live.namespace ? [live.namespace] : []), ...objectsOf(live)]
+  return readStorage(sides, past, {
     namespace,
     past: [
       ...(await missingDefinitions(sides, past, items)),
@@ -119,22 +229,14 @@ export async function restoreFromSnapshot(
       ...items,
     ],
     live: new Map(liveObjects.map((object) => [nameOf(object), object])),
-    volumes: await volumesOf(sides.live, [...items, ...live.items.filter(isTerminating)]),
+    chosenVolumes: options.volumes,
     named,
     nowMs: Date.now(),
     isBeside: namespace !== options.namespace,
     isOtherCluster: isOther,
     overwrites: options.overwrite,
     allowsEmpty: options.emptyVolumes,
-  }
-  const steps = planRestore(facts)
-  const target = { api: sides.live, namespace, resources: past.resources, stop }
-  const outcomes = options.yes
-    ? await asStep(report, 'restore', `Restore objects of ${namespace}`, (progress) =>
-        applyRestore({ ...target, progress }, steps),
-      )
-    : undefined
-  return steps.map((step) => described(step, outcomes?.get(step)))
+  })
 }
 
 /** Workloads must not start without their dependencies, so everything in scope must be readable. */
@@ -180,26 +282,20 @@ async function missingDefinitions(
   return missing
 }
 
-const isTerminating = ({ object }: Item): boolean => object.metadata.deletionTimestamp !== undefined
-
-async function volumesOf(api: KubeApi, items: readonly Item[]): Promise<Map<string, AnyObject>> {
-  const volumes = new Map<string, AnyObject>()
-  for (const { object } of items) {
-    const name = object.spec?.['volumeName']
-    if (typeOf(object) !== 'persistentvolumeclaim' || typeof name !== 'string') continue
-    const volume = await api.tryGet<AnyObject>(`${volumesPath}/${name}`)
-    if (volume) volumes.set(name, volume)
+function described({ action, object, fields, warning, volume }: Step, outcome: Outcome): RestoredObject {
+  const { kept, error, readiness, missingOwners = [] } = outcome
+  const shown = action === 'replace' ? 'overwrite' : action
+  return {
+    object: nameOf(object),
+    action: kept || shown === 'finish' ? 'keep' : shown,
+    fields: kept ?? fields,
+    warnings: [
+      ...(warning && !kept ? [warning] : []),
+      ...outcome.warnings,
+      ...missingOwners.map((owner) => `its owner ${owner} is missing`),
+    ],
+    ...(error !== undefined && { error }),
+    ...(volume && { volume }),
+    ...(readiness && { readiness }),
   }
-  return volumes
 }
-
-const described = (
-  { action, object, fields, warning, obstacle }: Step,
-  outcome: Outcome = { error: obstacle, warnings: [] },
-): RestoredObject => ({
-  object: nameOf(object),
-  action: action === 'finish' ? 'keep' : action,
-  fields,
-  warnings: [...(warning ? [warning] : []), ...outcome.warnings],
-  ...(outcome.error !== undefined && { error: outcome.error }),
-})

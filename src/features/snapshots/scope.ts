@@ -1,5 +1,5 @@
 import { HoldfastError } from '../../base/errors.ts'
-import { type AnyObject, type Item, nameOf, typeOf } from './objects.ts'
+import { type AnyObject, type Item, isClaim, nameOf, templateOfClaim, typeOf } from './objects.ts'
 import { type Contents, typeOfResource } from './read-namespace.ts'
 
 /** Which objects of a namespace a restore covers. Pure. */
@@ -21,15 +21,13 @@ export function resolveName({ resources }: Contents, word: string): string {
   return `${typeOfResource(resource)}/${name}`
 }
 
-/** A StatefulSet would replace missing PVCs with empty ones. */
-function isClaimOf(set: AnyObject, claim: AnyObject): boolean {
-  if (typeOf(set) !== 'statefulset.apps' || typeOf(claim) !== 'persistentvolumeclaim') return false
-  const templates = (set.spec?.['volumeClaimTemplates'] ?? []) as AnyObject[]
-  const stem = claim.metadata.name.replace(/-\d+$/, '')
-  return templates.some(({ metadata }) => stem === `${metadata.name}-${set.metadata.name}`)
-}
+/** Whether a controller would replace it if it were missing: with an empty PVC, or with a newly issued certificate. */
+const isNeededBy = (user: AnyObject, object: AnyObject): boolean =>
+  typeOf(user) === 'certificate.cert-manager.io'
+    ? nameOf(object) === `secret/${user.spec?.['secretName']}`
+    : isClaim(object) && templateOfClaim(user, object.metadata.name) !== undefined
 
-/** The specified objects, with everything that they own and the PVCs of StatefulSets. */
+/** The specified objects, with everything that they own, the PVCs of StatefulSets and the Secrets of Certificates. */
 export function withDependents(items: readonly Item[], names: readonly string[]): Item[] {
   const chosen = new Set(
     names.map((name) => {
@@ -41,7 +39,7 @@ export function withDependents(items: readonly Item[], names: readonly string[])
   // Iterating over a Set also visits the items added during the loop.
   for (const { object: owner } of chosen) {
     const isOwned = ({ object }: Item): boolean =>
-      isClaimOf(owner, object) ||
+      isNeededBy(owner, object) ||
       (object.metadata.ownerReferences ?? []).some(({ uid }) => uid === owner.metadata.uid)
     for (const item of items.filter(isOwned)) chosen.add(item)
   }

@@ -10,8 +10,14 @@ export interface RestoreFacts {
   named: readonly string[]
   /** By `nameOf`. */
   live: ReadonlyMap<string, AnyObject>
-  /** The live PVs that the PVCs refer to. */
+  /** The live PVs that the PVCs refer to, and those whose claimRef is in the namespace. */
   volumes: ReadonlyMap<string, AnyObject>
+  /** The PVs that were already released in the snapshot. */
+  releasedBefore: readonly string[]
+  /** The PVs that the user specified. */
+  chosenVolumes: readonly string[]
+  /** The VolumeSnapshotContents that still exist. */
+  snapshotContents: readonly string[]
   /** The target is a different namespace, so the original may still be running. */
   isBeside: boolean
   isOtherCluster: boolean
@@ -22,17 +28,45 @@ export interface RestoreFacts {
 
 /** What a restore does to one object. */
 export interface Step {
-  /** `finish`: an earlier run has created it, but has not added its status or its owners. */
-  action: 'create' | 'overwrite' | 'finish' | 'keep' | 'skip'
+  /**
+   * `finish`: an earlier run has created it, but has not added its status or its owners.
+   * `replace`: it cannot be updated, so it is deleted and created again.
+   */
+  action: 'create' | 'overwrite' | 'replace' | 'finish' | 'keep' | 'skip'
   /** From the snapshot. */
   item: Item
   /** What is written. */
   object: AnyObject
-  /** A PV whose claimRef UID must be cleared first. */
-  released?: AnyObject | undefined
+  /** The cluster's object when the plan was made. */
+  live?: AnyObject
+  /** PVCs only: the existing PV that it binds to. */
+  volume?: string | undefined
   /** How the cluster's object differs. */
   fields: FieldChange[]
   warning?: string | undefined
   /** Why it cannot be restored now. */
   obstacle?: string
+}
+
+/** Counts a workload's pods. A PVC counts as one, which is ready when it is bound. */
+export interface Readiness {
+  ready: number
+  desired: number
+  /** What the restore waits for: no more than were ready in the snapshot. */
+  required: number
+  /** Why not all are ready. */
+  reason?: string
+}
+
+/** What has happened to a step so far. */
+export interface Outcome {
+  warnings: string[]
+  error?: string | undefined
+  /** The error may go away by itself. */
+  canRetry?: boolean | undefined
+  isWritten?: boolean
+  /** Set if something else created the object first: how that one differs. */
+  kept?: FieldChange[]
+  missingOwners?: string[]
+  readiness?: Readiness
 }

@@ -11,7 +11,10 @@ function inGoOrder(_key: string, value: unknown): unknown {
  * It re-encodes them for each patch, and rejects the patch if the bytes differ. Pure.
  */
 export const toGoJson = (value: unknown): string =>
-  JSON.stringify(value, inGoOrder).replaceAll(
-    /[<>&\u2028\u2029]/g,
-    (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  )
+  // A ConfigMap has no such field, and the escapes could push a large one over the request size limit.
+  isObject(value) && value['kind'] === 'ConfigMap'
+    ? JSON.stringify(value)
+    : JSON.stringify(value, inGoOrder).replaceAll(
+        /[<>&\u2028\u2029]/g,
+        (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`,
+      )

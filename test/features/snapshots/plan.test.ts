@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest'
+import { diffText, restoreText } from '../../../src/cli/show-snapshot.ts'
 import { nameOf } from '../../../src/features/snapshots/objects.ts'
 import { planRestore } from '../../../src/features/snapshots/plan.ts'
+import { withDependents } from '../../../src/features/snapshots/scope.ts'
 
 const of = (apiVersion: string, kind: string, rest = {}, metadata = {}) => ({
   apiVersion,
@@ -12,7 +14,7 @@ const of = (apiVersion: string, kind: string, rest = {}, metadata = {}) => ({
 function plan(past, { live = [], ...facts } = {}) {
   const items = past.map((object) => ({
     object,
-    resource: { isCustom: object.apiVersion.startsWith('example') },
+    resource: { isCustom: /^example|(cert-manager|istio|storage\.k8s)\.io/.test(object.apiVersion) },
   }))
   const present = new Map(live.map((object) => [nameOf(object), object]))
   return planRestore({
@@ -21,6 +23,9 @@ function plan(past, { live = [], ...facts } = {}) {
     live: present,
     named: [],
     volumes: new Map(),
+    chosenVolumes: [],
+    releasedBefore: [],
+    snapshotContents: [],
     nowMs: 100_000,
     ...facts,
   } as never)
@@ -64,9 +69,9 @@ test('nothing that may have finished runs again', () => {
   ])
 
   expect(steps.map(({ action, object }) => [action, object.spec.suspend])).toEqual([
-    ['create', true],
-    ['create', true],
     ['skip', undefined],
+    ['create', true],
+    ['create', true],
     ['skip', undefined],
   ])
 })
@@ -159,4 +164,146 @@ test('a claim that is being deleted says how to save its data', () => {
 
   expect(obstacleWith('Delete')).toContain('kubectl patch pv x')
   expect(obstacleWith('Retain')).not.toContain('kubectl')
+})
+
+const actionsOf = (past, facts = {}) =>
+  Object.fromEntries(plan(past, facts).map(({ object, action }) => [object.kind, action]))
+const ownedBy = ({ apiVersion, kind, metadata }) => ({
+  ownerReferences: [{ apiVersion, kind, ...metadata, controller: true }],
+})
+
+test.each([
+  ['PerconaXtraDBClusterRestore', {}, 'skip'],
+  ['RestoreSession', { spec: { schedule: '@daily' } }, 'skip'],
+  ['Backup', {}, 'skip'],
+  ['PipelineRun', {}, 'skip'],
+  ['SGDbOps', {}, 'skip'],
+  ['Wipe', { status: { state: 'Succeeded' } }, 'skip'],
+  ['Wipe', { status: { finishedAt: '2026-01-01T00:00:00Z' } }, 'skip'],
+  ['Wipe', { status: { conditions: [{ type: 'Complete', status: 'True' }] } }, 'skip'],
+  ['MariaDB', { spec: { bootstrapFrom: { s3: {} } } }, 'skip'],
+  ['PostgresCluster', { spec: { backups: { pgbackrest: { restore: { enabled: true } } } } }, 'skip'],
+  ['PostgresCluster', { spec: { backups: { pgbackrest: { restore: { enabled: false } } } } }, 'create'],
+  ['MariaDB', { spec: { galera: { recovery: { enabled: true } } }, status: { phase: 'Ready' } }, 'create'],
+  ['ScheduledBackup', {}, 'create'],
+  ['SecretStore', {}, 'create'],
+  ['FeatureStore', {}, 'create'],
+])('a custom resource must not repeat an action: %s %j', (kind, rest, action) => {
+  const object = of('example.com/v1', kind, rest)
+
+  expect(plan([object])[0].action).toBe(action)
+  expect(plan([object], { named: [nameOf(object)] })).toMatchObject([
+    { action: 'create', warning: expect.any(String) },
+  ])
+})
+
+test('a one-time action is not overwritten, and only its data is restored', () => {
+  const restore = (from: string) => of('example.com/v1', 'Restore', { spec: { from } })
+  const past = [
+    restore('a'),
+    of('apps/v1', 'Deployment', {}, ownedBy(restore('a'))),
+    of('v1', 'Secret', {}, ownedBy(restore('a'))),
+  ]
+
+  expect(actionsOf(past, { live: [restore('b')], overwrites: true })).toEqual({
+    Restore: 'keep',
+    Deployment: 'skip',
+    Secret: 'create',
+  })
+})
+
+test('cert-manager finds the Secret before the Certificate, that before the Ingress, and no request', () => {
+  const ingress = of('networking.k8s.io/v1', 'Ingress')
+  const certificate = of('cert-manager.io/v1', 'Certificate', { spec: { secretName: 'x' } }, ownedBy(ingress))
+  const past = [
+    ingress,
+    certificate,
+    of('cert-manager.io/v1', 'CertificateRequest'),
+    of('acme.cert-manager.io/v1', 'Order'),
+    of('v1', 'Secret'),
+  ]
+
+  const created = plan(past).filter(({ action }) => action === 'create')
+
+  expect(created.map(({ object }) => object.kind)).toEqual(['Secret', 'Certificate', 'Ingress'])
+  expect(
+    withDependents(
+      created.map(({ item }) => item),
+      [nameOf(ingress)],
+    ),
+  ).toHaveLength(3)
+})
+
+test.each(['isBeside', 'isOtherCluster'])(
+  'a copy gets its policies first, and nothing of the original: %s',
+  (flag) => {
+    const annotations = {
+      'external-dns.alpha.kubernetes.io/hostname': 'shop.example.com',
+      'metallb.io/loadBalancerIPs': '192.0.2.1',
+      'holdfast.dev/load-balancer-address': '192.0.2.1',
+      team: 'shop',
+    }
+    const past = [
+      of('example.com/v1', 'Database'),
+      of('networking.k8s.io/v1', 'Ingress'),
+      of(
+        'v1',
+        'Service',
+        { spec: { type: 'LoadBalancer', externalTrafficPolicy: 'Local' } },
+        { annotations },
+      ),
+      of('security.istio.io/v1', 'AuthorizationPolicy'),
+    ]
+
+    const steps = plan(past, { [flag]: true })
+
+    expect(steps.map(({ action }) => action)).toEqual(['create', 'create', 'skip', 'skip'])
+    expect(steps[1].object.spec).toEqual({ type: 'ClusterIP' })
+    expect(Object.keys(steps[1].object.metadata.annotations)).toEqual(['team', 'holdfast.dev/restored-from'])
+  },
+)
+
+test("Helm's records do not mix with those of a new installation, but complete an interrupted restore", () => {
+  const record = (revision: number, metadata = {}) =>
+    of(
+      'v1',
+      'Secret',
+      { type: 'helm.sh/release.v1' },
+      { name: `sh.helm.release.v1.shop.v${revision}`, uid: `${revision}`, ...metadata },
+    )
+  const actions = (live) =>
+    plan([record(1), record(7)], { live: [live], overwrites: true }).map(({ action }) => action)
+
+  expect(actions(record(1, { uid: 'new', labels: { status: 'deployed' } }))).toEqual(['keep', 'skip'])
+  expect(actions(record(1, { uid: 'new', annotations: { 'holdfast.dev/restored-from': '1' } }))).toEqual([
+    'keep',
+    'create',
+  ])
+})
+
+test('a VolumeSnapshot is not taken again, and an empty volume has no source', () => {
+  const spec = { volumeName: 'gone', dataSource: { name: 'x' }, dataSourceRef: { name: 'x' } }
+  const past = [
+    of('v1', 'PersistentVolumeClaim', { spec }, { annotations: { 'cnpg.io/pvcStatus': 'ready' } }),
+    of('snapshot.storage.k8s.io/v1', 'VolumeSnapshot', {
+      status: { boundVolumeSnapshotContentName: 'content-1' },
+    }),
+  ]
+
+  const [claim, snapshot] = plan(past, { allowsEmpty: true, snapshotContents: ['content-1'] })
+
+  expect(claim.object.spec).toEqual({})
+  expect(claim.object.metadata.annotations).not.toHaveProperty(['cnpg.io/pvcStatus'])
+  expect(snapshot).toMatchObject({ action: 'skip', warning: expect.stringContaining('content-1') })
+})
+
+test('no name, value or message can control the terminal', () => {
+  const text = 'a\u001b[2K\u009b\u202e\nb'
+  const fields = [{ path: text, before: text }]
+
+  const printed =
+    diffText('x', 'shop', { changes: [{ object: text, change: 'changed', fields }], unreadable: [] }) +
+    restoreText('x', [{ object: text, action: 'overwrite', fields, warnings: [text], error: text }], true)
+
+  expect(printed).not.toMatch(/(?!\n)[\p{Cc}\p{Cf}]|\nb/u)
 })

@@ -194,14 +194,14 @@ test('a copy gets neither the volumes nor the addresses of the original', async 
 
   expect([result.code, named(result, 'widget.example.com/one').action]).toEqual([0, 'skip'])
   const { spec } = await get(`${copy}/services/web`)
-  expect([spec.clusterIP === '10.96.0.10', spec.ports[0].nodePort === 30010]).toEqual([false, false])
+  expect([spec.clusterIP === '10.96.0.10', spec.type]).toEqual([false, 'ClusterIP'])
   expect((await get(`${copy}/persistentvolumeclaims/data-db-0`)).spec.volumeName).toBe('not-restored')
   expect((await get('/apis/batch/v1/namespaces/copy/cronjobs/report')).spec.suspend).toBe(true)
   expect(await phaseOf('data-db-0')).toBe('Bound')
   await live.api.delete(copy)
 })
 
-test('a namespace that is terminating is refused, also in the snapshot', async () => {
+test('a terminating namespace is refused if it is about to lose a volume, and always in the snapshot', async () => {
   await live.api.patch(`${core}/configmaps/later`, { metadata: { finalizers: ['example.com/keep'] } })
   const claim = `${core}/persistentvolumeclaims/scratch`
   await live.api.patch(claim, { metadata: { finalizers: ['example.com/keep'] } })
@@ -221,6 +221,20 @@ test('a namespace that is terminating is refused, also in the snapshot', async (
   )
 })
 
+test('nothing changes if a volume is lost', async () => {
+  const before = await get('/api/v1/persistentvolumes/retained')
+
+  const [plan, result] = [await json('restore'), await json('restore', '--yes')]
+
+  expect([plan.code, named(plan, 'persistentvolumeclaim/scratch').error]).toEqual([
+    1,
+    expect.stringContaining('doomed'),
+  ])
+  expect(result).toMatchObject({ code: 1, error: { code: 'volume-missing' } })
+  expect(await live.api.tryGet(core)).toBeUndefined()
+  expect((await get('/api/v1/persistentvolumes/retained')).spec).toEqual(before.spec)
+})
+
 test('no workload is created while a webhook refuses its Secrets', async () => {
   await live.api.delete(definition)
   const squatter = { type: 'NodePort', clusterIP: '10.96.0.11', ports: [{ port: 80, nodePort: 30011 }] }
@@ -236,15 +250,17 @@ test('no workload is created while a webhook refuses its Secrets', async () => {
       live.api.create('/api/v1/namespaces/default/secrets?dryRun=All', { metadata: { name: 'x' } }),
     ).rejects.toThrow(),
   )
-  console.log((await withKey('restore', '-n', 'shop')).out)
+  const plan = await withKey('restore', '-n', 'shop', '--empty-volumes')
+  console.log(plan.out)
+  expect(plan.code, plan.err).toBe(0)
   expect(await live.api.tryGet(core)).toBeUndefined()
 
-  const result = await json('restore', '--yes')
+  const result = await json('restore', '--yes', '--empty-volumes', '--wait=0')
 
   expect(result.code).toBe(1)
   expect(named(result, 'deployment.apps/web').error).toContain('not attempted')
   expect(named(result, 'service/old').warnings).toHaveLength(2)
-  expect(named(result, 'persistentvolumeclaim/scratch').warnings.join()).toContain('--empty-volumes')
+  expect(named(result, 'persistentvolumeclaim/scratch').warnings.join()).toContain('empty volume')
   expect(await list(`${apps}/replicasets`)).toEqual([])
   await live.api.delete(`${hooks}/policy`)
   // The definition's own webhook is gone for good.
@@ -285,7 +301,7 @@ test('although it is killed, the namespace returns with its owners, history, add
   expect((await get(`${core}/configmaps/settings`)).metadata.ownerReferences).toMatchObject([
     { uid: widget.metadata.uid },
   ])
-  expect(named(result, 'persistentvolumeclaim/scratch').warnings.join()).toContain('delete it first')
+  expect(named(result, 'persistentvolumeclaim/scratch').warnings.join()).toContain('doomed')
   expect(widget.metadata.annotations).not.toHaveProperty(['holdfast.dev/restoring'])
   expect(widget.status).toEqual({ externalId: 'w-17' })
   expect((await get(`${core}/persistentvolumeclaims/data-db-0`)).spec.volumeName).toBe('retained')
@@ -308,14 +324,15 @@ test('a StatefulSet waits for a claim that is being deleted, and then brings it 
   const claim = `${core}/persistentvolumeclaims/data-db-0`
   await live.api.patch(claim, { metadata: { finalizers: ['example.com/keep'] } })
   await live.api.delete(claim)
-  expect(named(await json('restore', '--object=sts/db', '--yes'), 'statefulset.apps/db').error).toContain(
-    'not attempted',
-  )
+  expect(
+    named(await json('restore', '--object=sts/db', '--yes', '--wait=1s'), 'statefulset.apps/db').error,
+  ).toContain('not attempted')
+
+  const running = json('restore', '--object=sts/db', '--yes')
+  await sleep(3_000)
   await live.api.patch(claim, { metadata: { finalizers: null } })
-  await eventually('it is gone', 30_000, async () => expect(await live.api.tryGet(claim)).toBeUndefined())
 
-  expect((await json('restore', '--object=sts/db', '--yes')).code).toBe(0)
-
+  expect((await running).code).toBe(0)
   await eventually('the claim is bound', 30_000, async () =>
     expect(await get(`${core}/persistentvolumeclaims/data-db-0`)).toMatchObject({
       spec: { volumeName: 'retained' },

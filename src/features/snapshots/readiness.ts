@@ -1,0 +1,210 @@
+import { type LabelSelector, matches } from '../../kube/api/label-selector.ts'
+import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
+import { valueAt } from '../../spec/value-at.ts'
+import { noVolume, volumeNameOf } from './claims.ts'
+import { type AnyObject, controllerOf, type Item, isClaim, nameOf, podVolumes, typeOf } from './objects.ts'
+import type { Readiness, Step } from './step.ts'
+
+/** Whether a workload runs as it did in the snapshot, and if not, why. Pure. */
+
+export interface KubeEvent {
+  type?: string
+  reason?: string
+  message?: string
+  lastTimestamp?: string | null
+  eventTime?: string | null
+  involvedObject: { uid?: string }
+}
+
+export interface Observed {
+  pods: readonly AnyObject[]
+  claims: readonly AnyObject[]
+  events: readonly KubeEvent[]
+}
+
+export interface Verdict extends Readiness {
+  /** `stuck`: waiting is unlikely to help. */
+  state: 'done' | 'starting' | 'crashing' | 'stuck'
+  /** Of the container that crashes. */
+  restarts?: number | undefined
+}
+
+const rolloutTypes = ['deployment.apps', 'statefulset.apps', 'daemonset.apps']
+
+/** PVCs, built-in workloads, and custom resources that run pods themselves. */
+export function hasReadiness({ object, resource }: Item, pastPods: readonly AnyObject[]): boolean {
+  if (resource.isCustom) return podsOf(object, pastPods).length > 0
+  const type = typeOf(object)
+  if (type === 'replicaset.apps')
+    return controllerOf(object)?.kind !== 'Deployment' && !!object.spec?.['replicas']
+  return [...rolloutTypes, 'replicationcontroller', 'pod', 'persistentvolumeclaim'].includes(type)
+}
+
+function podsOf(workload: AnyObject, pods: readonly AnyObject[]): AnyObject[] {
+  const isOwn = (pod: AnyObject): boolean =>
+    typeOf(workload) === 'deployment.apps'
+      ? controllerOf(pod)?.kind === 'ReplicaSet' && matches(workload.spec?.['selector'] as LabelSelector, pod)
+      : [pod.metadata.uid, controllerOf(pod)?.uid].includes(workload.metadata.uid)
+  return pods.filter((pod) => !pod.metadata.deletionTimestamp && isOwn(pod))
+}
+
+const conditionOf = ({ status }: AnyObject, type: string) =>
+  Array.isArray(status?.conditions) ? status.conditions.find((one) => one.type === type) : undefined
+
+const isReady = (pod: AnyObject): boolean =>
+  conditionOf(pod, 'Ready')?.status === 'True' || pod.status?.phase === 'Succeeded'
+
+function counts({ object, resource }: Item, pods: readonly AnyObject[]): [ready: number, desired: number] {
+  const { spec = {}, status = {} } = object
+  if (isClaim(object)) return [Number(status.phase === 'Bound'), 1]
+  if (resource.isCustom || typeOf(object) === 'pod') {
+    const own = podsOf(object, pods).filter(
+      (pod) => !resource.isCustom || pod.spec?.['restartPolicy'] === 'Always',
+    )
+    return [own.filter(isReady).length, own.length]
+  }
+  return typeOf(object) === 'daemonset.apps'
+    ? [Number(status['numberReady'] ?? 0), Number(status['desiredNumberScheduled'] ?? 0)]
+    : [Number(status['readyReplicas'] ?? 0), Number(spec['replicas'] ?? 1)]
+}
+
+/** @param live undefined if the object does not exist */
+export function judge(
+  step: Step,
+  pastPods: readonly AnyObject[],
+  live: AnyObject | undefined,
+  now: Observed,
+): Verdict {
+  const { item } = step
+  const [ran, wanted] = counts(item, pastPods)
+  if (!live) {
+    const required = controllerOf(item.object) ? 0 : ran
+    return {
+      ready: 0,
+      desired: wanted,
+      required,
+      reason: 'it has been deleted',
+      state: required ? 'stuck' : 'done',
+    }
+  }
+  const [reported, present] = counts({ ...item, object: live }, now.pods)
+  const isRollout = rolloutTypes.includes(typeOf(live))
+  const isStale =
+    isRollout &&
+    Number(live.status?.['observedGeneration'] ?? 0) < Number(valueAt(live, ['metadata', 'generation']))
+  const desired = item.resource.isCustom || isStale ? Math.max(present, wanted) : present
+  // The status may still count pods that were just deleted.
+  const ready = isClaim(live) ? reported : Math.min(reported, podsOf(live, now.pods).length)
+  // A PVC without a volume may wait for its first consumer, and a copy's workloads may all depend on a withheld volume.
+  const isExcused = isClaim(live)
+    ? [undefined, noVolume].includes(volumeNameOf(live))
+    : now.claims.some((one) => volumeNameOf(one) === noVolume) &&
+      step.item.object.metadata.namespace !== live.metadata.namespace
+  const required = isExcused ? 0 : Math.min(step.volume ? 1 : ran, desired)
+  const rollout =
+    isRollout && required > 0 && required === desired && !whyUnready(item.object as Workload)
+      ? whyUnready(live as Workload)
+      : undefined
+  if (ready >= desired && !rollout) return { ready, desired, required, state: 'done' }
+  const found = isClaim(live) ? whyUnbound(live, now) : whyNotRunning(live, now)
+  const cause: Cause = found ?? { reason: rollout ?? 'it is waiting for its pods', state: 'starting' }
+  return { ready, desired, required, ...cause, ...(ready >= required && !rollout && { state: 'done' }) }
+}
+
+type Cause = Pick<Verdict, 'state' | 'restarts'> & { reason: string }
+
+/** Reasons from the kubelet and the controllers that usually need a user to act. */
+const lasting =
+  /^(InvalidImageName|ErrImageNeverPull|CreateContainerConfigError|VolumeMismatch|ClaimLost)|^(ErrImagePull|ImagePullBackOff|FailedMount|FailedCreate|ProvisioningFailed):.*(not found|does not exist|forbidden|denied|unauthorized)/is
+
+function causeOf(from: { reason?: string; message?: string } | undefined): Cause | undefined {
+  const reason = [from?.reason, from?.message].filter(Boolean).join(': ')
+  return reason ? { reason, state: lasting.test(reason) ? 'stuck' : 'starting' } : undefined
+}
+
+/** Its last event, if that is a warning. */
+function warningOf({ metadata }: AnyObject, { events }: Observed): Cause | undefined {
+  const timeOf = (event: KubeEvent): number => Date.parse(event.lastTimestamp ?? event.eventTime ?? '') || 0
+  const last = events
+    .filter(({ involvedObject }) => involvedObject.uid === metadata.uid)
+    .sort((one, other) => timeOf(one) - timeOf(other))
+    .at(-1)
+  return last?.type === 'Warning' ? causeOf(last) : undefined
+}
+
+function whyUnbound(claim: AnyObject | undefined, now: Observed): Cause | undefined {
+  if (!claim) return { reason: 'it does not exist', state: 'stuck' }
+  const [phase, volume] = [claim.status?.phase, volumeNameOf(claim)]
+  if (phase === 'Bound') return undefined
+  if (phase === 'Lost' || volume === noVolume) return { reason: 'it has no volume', state: 'stuck' }
+  return (
+    warningOf(claim, now) ?? {
+      reason: `it is waiting for ${volume ? `volume ${volume}` : 'a volume'}`,
+      state: 'starting',
+    }
+  )
+}
+
+const about = (name: string, cause: Cause | undefined): Cause[] =>
+  cause ? [{ ...cause, reason: `${name}: ${cause.reason}` }] : []
+
+function whyNotRunning(workload: AnyObject, now: Observed): Cause | undefined {
+  const causes = podsOf(workload, now.pods)
+    .filter((pod) => !isReady(pod))
+    .flatMap((pod) => about(nameOf(pod), whyPodUnready(pod, now)))
+  // A pod that is still starting may be all that the workload needs.
+  return (
+    causes.find(({ state }) => state === 'starting') ??
+    causes[0] ??
+    causeOf(conditionOf(workload, 'ReplicaFailure')) ??
+    warningOf(workload, now)
+  )
+}
+
+type ContainerState = Partial<
+  Record<'waiting' | 'terminated', { reason?: string; message?: string; exitCode?: number }>
+>
+interface ContainerStatus {
+  name: string
+  ready: boolean
+  restartCount: number
+  state?: ContainerState
+  lastState?: ContainerState
+}
+
+function whyPodUnready(pod: AnyObject, now: Observed): Cause {
+  const claims = podVolumes(pod).flatMap((volume) => {
+    const name = volume['persistentVolumeClaim']?.claimName
+    const claim = now.claims.find(({ metadata }) => metadata.name === name)
+    return name ? about(`persistentvolumeclaim/${name}`, whyUnbound(claim, now)) : []
+  })
+  const containers = ['initContainerStatuses', 'containerStatuses']
+    .flatMap((field) => (pod.status?.[field] ?? []) as ContainerStatus[])
+    .flatMap((one) => (one.ready ? [] : (whyContainerUnready(one) ?? [])))
+  const [first] = [...claims, ...containers]
+  const unscheduled = causeOf(conditionOf(pod, 'PodScheduled'))
+  if (first) return unscheduled ? { ...first, reason: `${first.reason}; ${unscheduled.reason}` } : first
+  return (
+    unscheduled ??
+    warningOf(pod, now) ??
+    causeOf(conditionOf(pod, 'Ready')) ?? { reason: `it is ${pod.status?.phase}`, state: 'starting' }
+  )
+}
+
+function whyContainerUnready({
+  name,
+  state = {},
+  lastState,
+  restartCount,
+}: ContainerStatus): Cause | undefined {
+  const { waiting, terminated } = state
+  if (waiting?.reason !== 'CrashLoopBackOff' && !terminated?.exitCode)
+    return ['ContainerCreating', 'PodInitializing'].includes(waiting?.reason ?? '')
+      ? undefined
+      : causeOf(waiting)
+  const exit = terminated ?? lastState?.terminated
+  const detail = exit
+    ? `container ${name} exited with code ${exit.exitCode} (${causeOf(exit)?.reason})`
+    : waiting?.message
+  return { reason: `CrashLoopBackOff: ${detail}`, state: 'crashing', restarts: restartCount }
+}
