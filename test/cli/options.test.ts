@@ -103,6 +103,8 @@ const listings = [
   'version',
 ]
 const needACluster = [
+  'recycle-bin list',
+  'recycle-bin empty',
   'inspect',
   'host reboot',
   'validate cluster',

@@ -5,6 +5,7 @@ import { kubernetes } from '../../src/base/constants.ts'
 import { listBackups } from '../../src/operations/backups/backups.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { openLostCluster, type RestoreOptions } from '../../src/operations/recovery/lost-cluster.ts'
+import { newRecycleBin, withRecycleBin } from '../../src/spec/recycle-bin.ts'
 import { createSealingKey } from '../../src/state/backups/age.ts'
 import type { Backup } from '../../src/state/backups/backup.ts'
 import { backupFolder } from '../../src/state/backups/folder.ts'
@@ -51,7 +52,8 @@ test('the newest backup has the declaration of a lost cluster', async () => {
   const { backup, declaration } = await open()
 
   expect(backup).toEqual(newest)
-  expect(declaration).toEqual(declare({ name: 'try', workers: 2 }))
+  const { cluster, groups } = declare({ name: 'try', workers: 2 })
+  expect(declaration).toEqual({ cluster: withRecycleBin(cluster, newRecycleBin), groups })
 })
 
 test('without a directory, the backups of the named cluster are used', async () => {
