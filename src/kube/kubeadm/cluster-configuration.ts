@@ -57,6 +57,15 @@ export function settingsOf(
   return { extraArgs: settings?.extraArgs ?? [], extraVolumes: settings?.extraVolumes ?? [] }
 }
 
+/** As in kubeadm, the port defaults to that of the apiservers. */
+export function endpointIn(
+  { controlPlaneEndpoint = '' }: EndpointFields,
+  apiPort: number,
+): { host: string; port: number } {
+  const [, host = '', port = apiPort] = /^(.*?)(?::(\d+))?$/.exec(controlPlaneEndpoint) ?? []
+  return { host, port: Number(port) }
+}
+
 /** How an administrator changes the configuration, for remedies. */
 export const editCommand = '`kubectl -n kube-system edit configmap kubeadm-config`'
 

@@ -114,6 +114,9 @@ export function quotaIn(manifests: Manifests): number {
   return bytes > 0 ? bytes : Number.MAX_SAFE_INTEGER
 }
 
+/** The first server URL in a kubeconfig that kubeadm wrote. */
+export const serverIn = (kubeconfig = ''): string | undefined => / server: *"?([^\s"]+)/.exec(kubeconfig)?.[1]
+
 /** The host of the first URL. */
 export const hostIn = (urls = ''): string => URL.parse(urls.split(',')[0] ?? '')?.hostname ?? ''
 

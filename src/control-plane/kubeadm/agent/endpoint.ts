@@ -4,8 +4,9 @@ import { hostname } from 'node:os'
 import { command } from '../../../agent/command.ts'
 import { readIfThere, writeDurably, writeIfChanged } from '../../../agent/files.ts'
 import { changeHostsFile } from '../../../agent/node/hosts-file.ts'
+import { endpointIn } from '../../../kube/kubeadm/cluster-configuration.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
-import { apiPortIn, flagIn, flagsOf, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
+import { apiPortIn, flagIn, flagsOf, type Manifests, serverIn } from '../../../kube/kubeadm/static-pod.ts'
 import { withName } from '../host/hosts-file.ts'
 import { balancerConfig, endpointDropIn, endpointFile, kubeadmFile } from '../host/paths.ts'
 import { textOf } from './files.ts'
@@ -43,31 +44,29 @@ export async function keepEndpointName(): Promise<void> {
   if (name) await changeHostsFile((text) => withName(text, name, address))
 }
 
-/**
- * Restarts kubelet only if its kubeconfig changes. Pods keep running.
- * @param servers server URLs, keyed by file name in /etc/kubernetes
- */
+/** Restarts kubelet only if its kubeconfig changes. Pods keep running. @returns whether the file changed */
+async function setServer(name: string, server: string): Promise<boolean> {
+  const text = (await readIfThere(inKubernetes(name)))?.replaceAll(/(?<= server: ).*/g, () => server)
+  const hasChanged = text !== undefined && (await writeIfChanged(inKubernetes(name), text))
+  if (hasChanged && name === 'kubelet.conf') await command('systemctl', ['restart', 'kubelet'])
+  return hasChanged
+}
+
+/** @param servers server URLs, keyed by file name in /etc/kubernetes */
 export async function pointKubeconfigs({ servers }: { servers: Record<string, string> }): Promise<void> {
-  for (const [name, server] of Object.entries(servers)) {
-    const text = await readIfThere(inKubernetes(name))
-    const hasChanged =
-      text !== undefined &&
-      (await writeIfChanged(
-        inKubernetes(name),
-        text.replaceAll(/(?<= server: ).*/g, () => server),
-      ))
-    if (hasChanged && name === 'kubelet.conf') await command('systemctl', ['restart', 'kubelet'])
-  }
+  for (const [name, server] of Object.entries(servers)) await setServer(name, server)
 }
 
 /**
  * Like kubeadm, points a new master's kubelet at the local apiserver. If a DaemonSet serves the cluster's own endpoint,
  * no kubelet could otherwise start it after an outage.
+ * @returns whether it restarted kubelet
  */
-export async function useLocalApiserver(manifests: Manifests): Promise<void> {
+export async function useLocalApiserver(manifests: Manifests): Promise<boolean> {
   const address = flagIn(manifests, 'kube-apiserver', 'advertise-address')
-  if (address && existsSync(kubeadmFile) && !existsSync(endpointFile) && !existsSync(balancerConfig))
-    await pointKubeconfigs({ servers: { 'kubelet.conf': `https://${address}:${apiPortIn(manifests)}` } })
+  if (!address || !existsSync(kubeadmFile) || existsSync(endpointFile) || existsSync(balancerConfig))
+    return false
+  return setServer('kubelet.conf', `https://${address}:${apiPortIn(manifests)}`)
 }
 
 /** Switches a spare's kubelet to the cluster's own endpoint, because no load balancer serves the local address. */
@@ -76,15 +75,12 @@ export async function leaveLocalApiserver(manifests: Manifests): Promise<void> {
   const port = apiPortIn(manifests)
   const own = [flagIn(manifests, 'kube-apiserver', 'advertise-address'), '127.0.0.1', 'localhost', hostname()]
   const isLocal = (url?: string): boolean => own.some((host) => url === `https://${host}:${port}`)
-  const serverOf = (file: string): string | undefined =>
-    / server: *"?([^\s"]+)/.exec(textOf(inKubernetes(file)) ?? '')?.[1]
-  const [, host, endpointPort = port] =
-    /"controlPlaneEndpoint":"(.+?)(?::(\d+))?"/.exec(textOf(kubeadmFile) ?? '') ?? []
-  const server = [serverOf('admin.conf'), host && `https://${host}:${endpointPort}`].find(
-    (url) => url && !isLocal(url),
-  )
-  if (server && isLocal(serverOf('kubelet.conf')))
-    await pointKubeconfigs({ servers: { 'kubelet.conf': server } })
+  const serverOf = (file: string): string | undefined => serverIn(textOf(inKubernetes(file)))
+  const controlPlaneEndpoint = /"controlPlaneEndpoint":"(.*?)"/.exec(textOf(kubeadmFile) ?? '')?.[1]
+  const endpoint = endpointIn({ controlPlaneEndpoint }, port)
+  const candidates = [serverOf('admin.conf'), endpoint.host && `https://${endpoint.host}:${endpoint.port}`]
+  const server = candidates.find((url) => url && !isLocal(url))
+  if (server && isLocal(serverOf('kubelet.conf'))) await setServer('kubelet.conf', server)
 }
 
 /** kubelet writes these lines: `nodeHostsFileContent` in pkg/kubelet/kubelet_pods.go. */

@@ -295,7 +295,7 @@ export async function endRecovery(): Promise<void> {
   await rmdir(paths.recoveryManifests).catch(() => {})
   await rm(paths.recoverySnapshot, { force: true })
   await startKubeVip()
-  await useLocalApiserver(ownManifests())
+  const hasRestarted = await useLocalApiserver(ownManifests())
   // The restored data may not include this Node, and kubelet registers it only at startup.
-  await command('systemctl', ['restart', 'kubelet'])
+  if (!hasRestarted) await command('systemctl', ['restart', 'kubelet'])
 }

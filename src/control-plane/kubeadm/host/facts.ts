@@ -5,7 +5,7 @@ import { parseJson } from '../../../base/format.ts'
 import { isObject } from '../../../base/shape.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { inKubernetes, kubeconfigs, kubernetesFolder } from '../../../kube/kubeadm/paths.ts'
-import { dataFolderIn, imageIn, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
+import { dataFolderIn, imageIn, type Manifests, serverIn } from '../../../kube/kubeadm/static-pod.ts'
 import { bridgeFilter } from '../../../kube/network/cni.ts'
 import { noProxyIn } from '../../../kube/network/no-proxy.ts'
 import type { Fingerprint } from '../../../spec/settings/of-group.ts'
@@ -184,7 +184,7 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     kubeletVersion: /v(\d+\.\d+\.\d+)/.exec(printed.get('kubelet') ?? '')?.[1],
     filtersBridges: printed.get('bridges') === '1',
     servers: Object.fromEntries(
-      kubeconfigs.flatMap((file) => (serverIn(printed.get(file)) ?? []).map((server) => [file, server])),
+      kubeconfigs.map((file) => [file, serverIn(printed.get(file))]).filter(([, server]) => server),
     ),
     serverAddresses: [...new Set(lines('resolved').map((line) => line.replace(/\s.*/, '')))],
     kubeVip: Object.fromEntries(
@@ -259,8 +259,6 @@ function routesIn(lines: readonly string[]): HostFacts['routes'] {
     return { range: to === 'default' ? '0.0.0.0/0' : to.includes('/') ? to : `${to}/32`, source }
   })
 }
-
-const serverIn = (kubeconfig = ''): string[] | undefined => / server: *"?([^\s"]+)/.exec(kubeconfig)?.slice(1)
 
 /** Without prefix lengths. */
 export const addressesOf = ({ networks }: Pick<HostFacts, 'networks'>): string[] =>

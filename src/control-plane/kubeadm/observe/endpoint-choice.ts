@@ -1,6 +1,10 @@
 import { basename } from 'node:path'
 import { type Endpoint, type HostNode, hostPortOf } from '../../../core/plan/host-node.ts'
-import { type ClusterConfiguration, isConfiguredForHa } from '../../../kube/kubeadm/cluster-configuration.ts'
+import {
+  type ClusterConfiguration,
+  endpointIn,
+  isConfiguredForHa,
+} from '../../../kube/kubeadm/cluster-configuration.ts'
 import { hostIn } from '../../../kube/kubeadm/static-pod.ts'
 import type { HostFacts } from '../host/facts.ts'
 import { entriesFor } from '../host/hosts-file.ts'
@@ -12,15 +16,6 @@ export const endpointName = (cluster: string): string => `api.${cluster}.interna
 export const isOwnName = (name: string): boolean => /^api\..+\.internal$/.test(name)
 
 export const urlOf = (endpoint: Endpoint): string => `https://${hostPortOf(endpoint)}`
-
-/** As in kubeadm, the port defaults to that of the apiservers. */
-function endpointIn(
-  { controlPlaneEndpoint = '' }: ClusterConfiguration,
-  apiPort: number,
-): { host: string; port: number } {
-  const [, host = '', port = apiPort] = /^(.*?)(?::(\d+))?$/.exec(controlPlaneEndpoint) ?? []
-  return { host, port: Number(port) }
-}
 
 /** The addresses of a host name, if the node's kubeconfig uses it. Loopback counts as the node's own address. */
 export const resolvedOn = ({ address }: HostNode, own: HostFacts | undefined, host: string): string[] =>
