@@ -1,4 +1,4 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import { rmdir } from 'node:fs/promises'
 import { networkInterfaces } from 'node:os'
 import { command } from '../../../agent/command.ts'
@@ -9,7 +9,7 @@ import { kubeVipImage, standbyFolder } from '../host/kube-vip.ts'
 import { manifestsFolder } from '../host/paths.ts'
 import { masterFiles } from '../manifests/needed-files.ts'
 import { textOf } from './files.ts'
-import { moveIfThere, signalProcess } from './static-pods.ts'
+import { moveIfThere, scanProcesses, signalProcess, staticPodUid } from './static-pods.ts'
 
 /** An administrator's static pods that depend on this host's control plane. */
 
@@ -85,24 +85,12 @@ export function certificateUsers(processes: readonly PodProcess[]): PodProcess[]
   )
 }
 
-const staticPodProcesses = (): PodProcess[] =>
-  readdirSync('/proc').flatMap((pid) => {
-    try {
-      const read = (name: string): string => readFileSync(`/proc/${pid}/${name}`, 'utf8')
-      // Only static pods have a UID without dashes.
-      const podUid = /^\d+$/.test(pid) && /pod[0-9a-f]{32}/.exec(read('cgroup'))?.[0]
-      if (!podUid) return []
-      return {
-        pid: Number(pid),
-        podUid,
-        program: read('comm').trim(),
-        mounts: read('mountinfo'),
-      }
-    } catch {
-      // The process has just exited.
-      return []
-    }
-  })
+const staticPodProcesses = (): PodProcess[] => [
+  ...scanProcesses((pid, read) => {
+    const podUid = staticPodUid({ cgroup: read('cgroup'), status: read('status') })
+    return podUid !== undefined && { pid, podUid, program: read('comm').trim(), mounts: read('mountinfo') }
+  }),
+]
 
 async function terminate(processes: readonly PodProcess[]): Promise<void> {
   const running = (): PodProcess[] => processes.filter(({ pid }) => existsSync(`/proc/${pid}`))

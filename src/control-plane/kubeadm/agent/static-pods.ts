@@ -46,36 +46,46 @@ export async function moveIfThere(from: string, to: string): Promise<void> {
 }
 
 /**
- * Whether a process is a control plane component. User pods may run binaries with the same name, but only static pods
- * have a UID without dashes in their cgroup name. A local user can fake that too, and the agent runs the etcd binaries
- * as root, so the process must also have been started by root. Pure.
+ * The static pod that a process belongs to, if any. Only static pods have a UID without dashes in their cgroup name. A
+ * local user can fake that, and the agent runs the etcd binaries as root, so root must have started the process. Pure.
  */
+export const staticPodUid = (origin: ProcessOrigin): string | undefined =>
+  isStartedByRoot(origin) ? /pod([0-9a-f]{16,})/.exec(origin.cgroup)?.[1] : undefined
+
+/** Whether a process is a control plane component. User pods may run binaries with the same name. Pure. */
 export function isComponent(
   component: Component,
   { words, ...origin }: ProcessOrigin & { words: readonly string[] },
 ): boolean {
   const hasPort = component !== 'etcd' || words.some((word) => word.includes(`:${ports.etcd.main.client}`))
-  const isStaticPod = /pod[0-9a-f]{16}/.test(origin.cgroup) && isStartedByRoot(origin)
-  return basename(words[0] ?? '') === component && hasPort && isStaticPod
+  return basename(words[0] ?? '') === component && hasPort && staticPodUid(origin) !== undefined
+}
+
+/** Yields what `select` finds for each process. `read` returns a file in its /proc directory. */
+export function* scanProcesses<T>(
+  select: (pid: number, read: (name: string) => string) => T | false,
+): Generator<T> {
+  for (const pid of readdirSync('/proc').filter((name) => /^\d+$/.test(name))) {
+    try {
+      const found = select(Number(pid), (name) => readFileSync(`/proc/${pid}/${name}`, 'utf8'))
+      if (found !== false) yield found
+    } catch (error) {
+      // The process has just exited, is a zombie, or belongs to another user.
+      if (!isErrno(error, 'ENOENT', 'ESRCH', 'ENODEV', 'EINVAL', 'EACCES', 'EPERM')) throw error
+    }
+  }
 }
 
 export function processOf(component: Component): number | undefined {
   const hostNetwork = readlinkSync('/proc/self/ns/net')
-  const found = readdirSync('/proc').find((pid) => {
-    try {
-      const read = (name: string): string => readFileSync(`/proc/${pid}/${name}`, 'utf8')
-      const words = /^\d+$/.test(pid) ? read('cmdline').split('\0') : []
-      // Several loops call this often, and a host has thousands of processes.
-      if (!words[0]?.endsWith(component)) return false
-      const info = { words, cgroup: read('cgroup'), status: read('status') }
-      return isComponent(component, info) && readlinkSync(`/proc/${pid}/ns/net`) === hostNetwork
-    } catch (error) {
-      // The process has just exited, or belongs to another user.
-      if (isErrno(error, 'ENOENT', 'ESRCH', 'ENODEV', 'EACCES', 'EPERM')) return false
-      throw error
-    }
+  const [first] = scanProcesses((pid, read) => {
+    const words = read('cmdline').split('\0')
+    // Several loops call this often, and a host has thousands of processes.
+    if (!words[0]?.endsWith(component)) return false
+    const info = { words, cgroup: read('cgroup'), status: read('status') }
+    return isComponent(component, info) && readlinkSync(`/proc/${pid}/ns/net`) === hostNetwork && pid
   })
-  return found === undefined ? undefined : Number(found)
+  return first
 }
 
 /** kubelet restarts the component if its manifest is still in place. */
