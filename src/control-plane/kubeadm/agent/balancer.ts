@@ -28,13 +28,14 @@ export function sessionKeeper(): () => Promise<void> {
 /** A redirect to a stopped load balancer would cut this host off from its apiserver. */
 const restoreScript = `
 command -v nft >/dev/null || exit 0
-nft list table ip ${redirect.table} 2>/dev/null | grep -q redirect && exit
 systemctl is-active --quiet ${balancerUnit} && [ -e ${redirect.script} ] || exit 0
 sh ${redirect.script} && echo restored`
 
 /** Reloading a firewall often flushes all of nftables. */
 export async function keepRedirect(): Promise<void> {
-  if (existsSync(redirect.script) && (await command('sh', ['-c', restoreScript])))
+  if (!existsSync(redirect.script)) return
+  const rules = await command('nft', [`list table ip ${redirect.table}`]).catch(() => '')
+  if (!rules.includes('redirect') && (await command('sh', ['-c', restoreScript])))
     print('restored the redirect to the load balancer')
 }
 

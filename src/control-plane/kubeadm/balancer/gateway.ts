@@ -64,5 +64,5 @@ export function masterPortFor(config: string | undefined, taken: readonly number
   return Number(present ?? port)
 }
 
-/** Marks the HAProxy configuration of a master with `balancer.redirect: false`. */
+/** Marks the HAProxy configuration and the redirect script of a master with `balancer.redirect: false`. */
 export const noRedirectMark = '# redirect: false\n'

@@ -186,7 +186,7 @@ function redirectScript(
 ): string {
   const handOver = `tcp dport ${port} tcp flags & (syn | ack) == syn tproxy to :${masterPort}`
   const others = new Set([...names, shared ?? ''].filter((one) => isIPv4(one) && !one.startsWith('127.')))
-  return `for try in $(seq 50); do ss -Hltn 'sport = :${masterPort}' | grep -q . && break; [ $try != 50 ] || exit 1; sleep 0.1; done
+  const fromHere = `for try in $(seq 50); do ss -Hltn 'sport = :${masterPort}' | grep -q . && break; [ $try != 50 ] || exit 1; sleep 0.1; done
 command -v nft >/dev/null || exit 0
 nft -f - <<'END'
 table ip ${table}
@@ -198,7 +198,9 @@ table ip ${table} {
   }
 }
 END
-${skipsRedirect ? 'exit 0' : ''}
+`
+  if (skipsRedirect) return `${fromHere}${noRedirectMark}exit 0\n`
+  return `${fromHere}
 nft -f - <<'END' || :
 table ip ${table} {
   chain from-outside {
@@ -214,8 +216,10 @@ nft "$rule ip daddr { ${[...others.add(address)].join(', ')} } ip daddr != ${add
 }
 
 /** An earlier release's load balancer does not intercept connections to its master's other addresses. */
-export const takesAllAddresses = async (host: Host): Promise<boolean> =>
-  (await readFiles(host, [redirectFile])).get(redirectFile)?.includes('fib daddr type local') ?? false
+export async function hasCurrentRedirect(host: Host): Promise<boolean> {
+  const script = (await readFiles(host, [redirectFile])).get(redirectFile) ?? ''
+  return script.includes('fib daddr type local') || script.includes(noRedirectMark)
+}
 
 /** Time for HAProxy's in-flight requests to finish. */
 const lastRequestsMs = 1_000

@@ -2,7 +2,7 @@ import type { SshHost } from '../../../base/exec/ssh.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
 import type { Component } from '../../../kube/kubeadm/static-pod.ts'
 import { andList } from '../../../spec/nearest.ts'
-import { takesAllAddresses } from './balancer.ts'
+import { hasCurrentRedirect } from './balancer.ts'
 import { routeApi } from './endpoint.ts'
 import { transferLeadership } from './members.ts'
 import { untilOthersWork, whileDrained } from './settings.ts'
@@ -23,7 +23,7 @@ export async function restartMaster(
       await untilReady(context, host)
     }
     const hasPeers = observed.nodes.some((other) => other !== node && isMaster(other))
-    if (hasPeers && node.endpointAddress && node.targets.length > 0 && !(await takesAllAddresses(host)))
+    if (hasPeers && node.endpointAddress && node.targets.length > 0 && !(await hasCurrentRedirect(host)))
       await routeApi(context, { node, host }, observed, { ...node, address: node.endpointAddress })
     if (hasPeers && components.includes('etcd')) await transferLeadership(context, observed, node)
     await (hasPeers ? whileDrained(context, observed, node, restart) : restart())
