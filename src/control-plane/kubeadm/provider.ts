@@ -1,5 +1,6 @@
 import { exitCodes } from '../../base/error-codes.ts'
 import { HoldfastError } from '../../base/errors.ts'
+import { warn } from '../../base/events.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
 import type { Cloud, OperatorContext } from '../../clouds/cloud.ts'
 import { agentBundle, remoteSoftware } from '../../clouds/software.ts'
@@ -93,6 +94,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     store,
     drain: {},
     progress: () => {},
+    warn: (message) => warn(report, message),
   })
 
   return {

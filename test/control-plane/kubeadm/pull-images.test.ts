@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { pullWithEtcdFallback } from '../../../src/control-plane/kubeadm/steps/pull-images.ts'
 import { configurationWith } from './seen.ts'
 
@@ -12,7 +12,10 @@ async function chosen(has: string[], { outages = 0, ownKubeadm = '' } = {}) {
     if (outages-- > 0 || !has.includes(imageTag)) throw new Error(`cannot pull ${imageTag}`)
   }
   const preferred = configurationWith({ etcd: { local } })
-  return (await pullWithEtcdFallback({ masters, progress() {} } as never, preferred, pull)).etcd?.local
+  const warn = vi.fn()
+  const pulled = await pullWithEtcdFallback({ masters, warn } as never, preferred, pull)
+  expect(warn).toHaveBeenCalledTimes(pulled === preferred ? 0 : 1)
+  return pulled.etcd?.local
 }
 
 test("kubeadm's etcd image is used only if the preferred one stays unavailable", async () => {

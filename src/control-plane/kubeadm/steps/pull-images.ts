@@ -26,7 +26,7 @@ export async function pullImagesOn(
  * @returns the configuration whose images were pulled
  */
 export async function pullWithEtcdFallback(
-  { masters, progress }: Pick<StepContext, 'masters' | 'progress'>,
+  { masters, warn }: Pick<StepContext, 'masters' | 'warn'>,
   preferred: ClusterConfiguration,
   pull: (configuration: ClusterConfiguration) => Promise<void>,
 ): Promise<ClusterConfiguration> {
@@ -42,6 +42,8 @@ export async function pullWithEtcdFallback(
   await pull(fallback)
   // The first failure may have been temporary.
   if (await succeeds(pull(preferred))) return preferred
-  progress(`cannot pull etcd ${imageTag}, so using kubeadm's etcd version`)
+  warn(
+    `Cannot pull etcd ${imageTag}, so the cluster will run kubeadm's default etcd, which may lack fixes. Before 3.6.9, etcd can return stale data after a leader change.`,
+  )
   return fallback
 }

@@ -21,6 +21,7 @@ export interface StepContext extends Access, Software<Host> {
   store: StateStore
   drain: DrainSettings
   progress(detail: string): void
+  warn(message: string): void
 }
 
 export interface ConnectedNode {
