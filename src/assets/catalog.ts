@@ -1,5 +1,5 @@
 import { rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { kubernetes } from '../base/constants.ts'
 import { minorOf } from '../spec/kubernetes-version.ts'
 import { type Architecture, architecture } from './architecture.ts'
@@ -181,10 +181,12 @@ export function corednsRecipe(versions: ComponentVersions): Recipe {
   })
 }
 
+const cniPackages = ['ipam/host-local', 'main/bridge', 'main/loopback', 'main/ptp', 'meta/portmap']
+/** The binaries that Holdfast installs in /opt/cni/bin. */
+export const cniPlugins = cniPackages.map((name) => basename(name))
+
 export function cniRecipe({ cni: version, architecture: arch }: ComponentVersions): Recipe {
   const path = 'github.com/containernetworking/plugins'
-  const plugins = ['ipam/host-local', 'main/bridge', 'main/loopback', 'main/ptp', 'meta/portmap']
-  const names = plugins.map((plugin) => plugin.split('/')[1] ?? '')
   const archive = `cni-plugins-linux-ARCH-v${version}.tgz`
   const release = githubRelease(
     'containernetworking/plugins',
@@ -192,12 +194,12 @@ export function cniRecipe({ cni: version, architecture: arch }: ComponentVersion
     arch,
     archive,
     `${archive}.sha256`,
-    names,
+    cniPlugins,
   )
   const cost = { processorSeconds: 10, packages: 40 }
   return goRecipe({ name: 'cni', title: 'CNI plugins', version, release, cost }, arch, {
     module: `cni-${version}`,
-    packages: plugins.map((name) => `${path}/plugins/${name}`),
+    packages: cniPackages.map((name) => `${path}/plugins/${name}`),
     variables: { [`${path}/pkg/utils/buildversion.BuildVersion`]: `v${version}` },
   })
 }

@@ -1,3 +1,4 @@
+import { cniPlugins } from '../../../assets/catalog.ts'
 import { retry } from '../../../base/until.ts'
 import { mastersToUntaint } from '../../../core/plan/host-node.ts'
 import { markNode, nodePath } from '../../../kube/kubeadm/nodes.ts'
@@ -79,10 +80,12 @@ set -e
 if [ -e /opt/holdfast/bin ]; then
   systemctl disable --now --quiet kubelet containerd holdfast-boot || :
   cd /etc/systemd/system
-  rm -rf kubelet.service kubelet.service.d containerd.service holdfast-boot.service holdfast-images.service
-  rm -f containerd.service.d/10-images.conf
+  rm -f kubelet.service containerd.service holdfast-boot.service holdfast-images.service
+  rm -f containerd.service.d/10-images.conf kubelet.service.d/10-kubeadm.conf kubelet.service.d/*-holdfast-*.conf
   cd /etc
-  rm -rf crictl.yaml profile.d/holdfast.sh sysctl.d/90-holdfast.conf containerd /opt/holdfast /opt/cni
+  rm -rf crictl.yaml profile.d/holdfast.sh sysctl.d/90-holdfast.conf containerd/config.toml /opt/holdfast
+  rm -f ${cniPlugins.map((name) => `/opt/cni/bin/${name}`).join(' ')}
+  rmdir systemd/system/kubelet.service.d containerd/certs.d/* containerd/certs.d containerd /opt/cni/bin /opt/cni 2>/dev/null || :
   rm -rf /run/containerd /var/lib/containerd
 fi
 if [ -d /var/lib/holdfast ]; then
