@@ -1,7 +1,5 @@
 import { once } from 'node:events'
-import { writeFile } from 'node:fs/promises'
 import { connect, createServer, type Socket } from 'node:net'
-import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import { atEachBoot, sh, withEtcdctl } from './administrator.ts'
 import { type Target, targetIn } from './client.ts'
@@ -99,11 +97,7 @@ export function healingBed() {
     }))
     const repair = { after: `${afterMs / 1000}s`, boot: '30s' }
     const spec = { hosts, addons: { storage: false, metricsServer: false }, repair }
-    const file = join(bed.computer, 'farm.yaml')
-    await writeFile(
-      file,
-      JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-    )
+    const file = await bed.declare(spec)
     await bed.run(['create', '-f', file, '--accept-new-host-keys'])
     await bed.run(['update', 'cluster', 'farm', '--yes'])
     failover = startFailover(bed.hosts)

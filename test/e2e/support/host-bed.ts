@@ -53,6 +53,13 @@ export function hostBed(letters: string, kind?: HostKind) {
       expect(code, said).toBe(0)
       return out
     },
+    /** Writes the spec of a cluster named `farm`. @returns the file's path */
+    async declare(spec: object): Promise<string> {
+      const file = join(bed.computer, 'farm.yaml')
+      const cluster = { apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }
+      await writeFile(file, JSON.stringify(cluster))
+      return file
+    },
     /** Kills the command as soon as it reports this. */
     async killAt(words: readonly string[], text: string): Promise<void> {
       const { code, said } = await followAt(

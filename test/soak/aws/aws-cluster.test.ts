@@ -14,16 +14,14 @@ import { type AwsCluster, callsOf, clusterOn, ids } from '../../e2e/support/aws-
 import { expectDrillsPastVictim, expectMetrics, expectPageAndBundle } from '../../e2e/support/aws-watching.ts'
 import { ensure, get, nodes, remove } from '../../e2e/support/client.ts'
 import { nothingLost, slack } from '../../e2e/support/expectations.ts'
-import { isSoak } from '../../e2e/support/place.ts'
 import { defined, eventually, throughout } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 
-const real = isSoak ? realSettings(process.env) : undefined
+const real = realSettings(process.env)
 const name = real ? `soak-${randomUUID().slice(0, 8)}` : 'ha.example.com'
 const why = real ? undefined : whyNoMoto()
-const soak = test.runIf(isSoak)
 /** These inject faults into AWS's API, or must be faster than AWS. */
-const onBed = test.runIf(isSoak && !real)
+const onBed = test.runIf(!real)
 const hourMs = 3_600_000
 
 let aws: Aws
@@ -94,7 +92,7 @@ describe.skipIf(why)(
       expect(await cluster.holdfast('shell', cluster.worker().id, 'hostname')).toMatch(/^ip-10-/)
     })
 
-    soak('the cloud and the control plane keep their contracts', () => cluster.conforms())
+    test('the cloud and the control plane keep their contracts', () => cluster.conforms())
 
     test('a terminated master is replaced and gets its volumes back', async () => {
       const before = ids(await cluster.volumes())
@@ -114,7 +112,7 @@ describe.skipIf(why)(
       expect(after.filter(({ attachedTo }) => attachedTo === next.id)).toHaveLength(2)
     })
 
-    soak('a drill works from outside the network', async () => {
+    test('a drill works from outside the network', async () => {
       const { out, said } = await cluster.start(['drill', 'kill-master', name, '--leader', '-o', 'json'])
 
       expect(out, said).toContain('verdict')
@@ -123,13 +121,11 @@ describe.skipIf(why)(
       await cluster.works()
     })
 
-    soak('drills see it heal after a partition and after a killed worker', () =>
-      expectDrillsPastVictim(cluster, name),
-    )
+    test('drills see it heal after a partition and after a killed worker', () =>
+      expectDrillsPastVictim(cluster, name))
 
-    soak('the page’s server sees every master, and a support bundle has their logs', () =>
-      expectPageAndBundle(cluster, name),
-    )
+    test('the page’s server sees every master, and a support bundle has their logs', () =>
+      expectPageAndBundle(cluster, name))
 
     onBed('the exported certificate gets a master’s metrics on a worker', () => expectMetrics(cluster, name))
 
@@ -219,7 +215,7 @@ describe.skipIf(why)(
       expect(ids(await cluster.volumes())).toEqual(before)
     })
 
-    soak('a master restarts a worker whose kubelet has ended', async () => {
+    test('a master restarts a worker whose kubelet has ended', async () => {
       const { id } = cluster.worker()
       const declare = async (after: string) => {
         const [group] = [
@@ -268,7 +264,7 @@ describe.skipIf(why)(
       await cluster.works()
     })
 
-    soak('a rolling update gives every machine new settings, and a secret from the bucket', async () => {
+    test('a rolling update gives every machine new settings, and a secret from the bucket', async () => {
       const before = ids(aws.machines())
       const { zone } = cluster.worker()
       writeFileSync(join(cluster.computer, 'secret'), 'rumpelstiltskin')
@@ -291,35 +287,32 @@ describe.skipIf(why)(
       expect(cluster.worker().zone).toBe(zone)
     })
 
-    soak(
-      'is rebuilt from the bucket and the volumes alone, and a kubeconfig with its name still works',
-      async () => {
-        const before = ids(await cluster.volumes())
-        const writer = await startWriter(cluster.client())
-        await sleep(5_000)
-        await cluster.holdfast('delete', 'cluster', name, '--keep-volumes', '--yes')
-        const writes = await writer.stop({ keep: true })
-        await eventually('no machine is left', 30_000, async () => expect(aws.machines()).toEqual([]))
-        rmSync(cluster.computer, { recursive: true })
+    test('is rebuilt from the bucket and the volumes alone, and a kubeconfig with its name still works', async () => {
+      const before = ids(await cluster.volumes())
+      const writer = await startWriter(cluster.client())
+      await sleep(5_000)
+      await cluster.holdfast('delete', 'cluster', name, '--keep-volumes', '--yes')
+      const writes = await writer.stop({ keep: true })
+      await eventually('no machine is left', 30_000, async () => expect(aws.machines()).toEqual([]))
+      rmSync(cluster.computer, { recursive: true })
 
-        await cluster.holdfast('update', 'cluster', name, '--yes')
+      await cluster.holdfast('update', 'cluster', name, '--yes')
 
-        await cluster.works()
-        if (bed) {
-          const { records, balancers } = await bed.moto.facts()
-          expect(records).toEqual({ [`api.${name}`]: balancers[0]?.name })
-        } else {
-          const former = cluster.client()
-          await cluster.connect()
-          Object.assign(former, cluster.client())
-        }
-        await get(cluster.client(), '/version')
-        nothingLost(await writes.stop(), 20)
-        expect(ids(await cluster.volumes())).toEqual(before)
-      },
-    )
+      await cluster.works()
+      if (bed) {
+        const { records, balancers } = await bed.moto.facts()
+        expect(records).toEqual({ [`api.${name}`]: balancers[0]?.name })
+      } else {
+        const former = cluster.client()
+        await cluster.connect()
+        Object.assign(former, cluster.client())
+      }
+      await get(cluster.client(), '/version')
+      nothingLost(await writes.stop(), 20)
+      expect(ids(await cluster.volumes())).toEqual(before)
+    })
 
-    soak('three masters become one and three again, and a worker comes and goes', async () => {
+    test('three masters become one and three again, and a worker comes and goes', async () => {
       const scale = async (masters: number, workers: number) => {
         await cluster.holdfast(
           'scale',
@@ -338,7 +331,7 @@ describe.skipIf(why)(
       })
     })
 
-    soak('is deleted with its volumes', async () => {
+    test('is deleted with its volumes', async () => {
       const [volume = ''] = ids(await cluster.volumes())
 
       await cluster.holdfast('delete', 'cluster', name, '--yes')

@@ -5,12 +5,10 @@ import { call, ensure, get, remove, type Target, targetOf } from '../../e2e/supp
 import { nothingLost } from '../../e2e/support/expectations.ts'
 import { askJson, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { inside, masterOf } from '../../e2e/support/machines.ts'
-import { clusterName, isSoak } from '../../e2e/support/place.ts'
+import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
-
-const soak = test.runIf(isSoak)
 
 const dayMs = 24 * 3600 * 1000
 
@@ -88,7 +86,7 @@ test('certificates of kubeadm near their end are made again while their master w
   }
 })
 
-soak('an operator can renew all certificates of the masters at once', async () => {
+test('an operator can renew all certificates of the masters at once', async () => {
   const issued = async () => {
     const found = await askJson<{ path: string; expires: string }[]>(['certs', 'list', clusterName])
     return found
@@ -105,31 +103,28 @@ soak('an operator can renew all certificates of the masters at once', async () =
   await mustBeWell()
 })
 
-soak(
-  'the CAs are rotated, although the command is killed, and a client like a pod does not notice',
-  async () => {
-    const admin = targetOf(clusterName)
-    const pod = await podLike(admin)
-    const writer = await startWriter(pod)
-    const words = ['certs', 'rotate-ca', clusterName, '--yes']
+test('the CAs are rotated, although the command is killed, and a client like a pod does not notice', async () => {
+  const admin = targetOf(clusterName)
+  const pod = await podLike(admin)
+  const writer = await startWriter(pod)
+  const words = ['certs', 'rotate-ca', clusterName, '--yes']
 
-    const first = startHoldfast(words, 600_000)
-    first.onLine((line) => {
-      if (line.includes('Renew the kubelet certificate on')) first.child.kill('SIGKILL')
-    })
-    expect((await first.done).code).toBe(null)
-    await mustRun(words, 600_000)
+  const first = startHoldfast(words, 600_000)
+  first.onLine((line) => {
+    if (line.includes('Renew the kubelet certificate on')) first.child.kill('SIGKILL')
+  })
+  expect((await first.done).code).toBe(null)
+  await mustRun(words, 600_000)
 
-    expect((await call(admin, 'GET', '/api/v1/nodes')).status).toBe(401)
-    await mustRun(['export', 'kubeconfig', clusterName])
-    await get(targetOf(clusterName), '/api/v1/nodes')
-    const writes = await writer.stop()
-    await remove(targetOf(clusterName), podRights)
-    nothingLost(writes, 100)
-    expect(writes.failed).toBeLessThanOrEqual(Math.ceil(writes.sent * 0.03))
-    await mustBeWell()
-  },
-)
+  expect((await call(admin, 'GET', '/api/v1/nodes')).status).toBe(401)
+  await mustRun(['export', 'kubeconfig', clusterName])
+  await get(targetOf(clusterName), '/api/v1/nodes')
+  const writes = await writer.stop()
+  await remove(targetOf(clusterName), podRights)
+  nothingLost(writes, 100)
+  expect(writes.failed).toBeLessThanOrEqual(Math.ceil(writes.sent * 0.03))
+  await mustBeWell()
+})
 
 const podRights = '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/writer'
 

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { askJson, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { follower, leads, machinesOf } from '../../e2e/support/machines.ts'
-import { clusterName, isSoak } from '../../e2e/support/place.ts'
+import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { expectUsable, useBrowser } from '../../features/web/browser.ts'
@@ -42,7 +42,7 @@ test('the web UI shows the cluster, and a drill from its start to its verdict', 
   for (const text of [/\d+ days left/, 'No changes are pending']) await page.getByText(text).first().waitFor()
   await expectUsable(page, 'whole')
 
-  await page.getByRole('combobox').selectOption(isSoak ? 'kill-master' : 'kill-apiserver')
+  await page.getByRole('combobox').selectOption('kill-master')
   // On a busy host, the button may be refused for a moment just when it is pressed.
   await eventually('the page asks', timeout, async () => {
     if (!(await page.getByRole('dialog').isVisible()))
@@ -56,7 +56,7 @@ test('the web UI shows the cluster, and a drill from its start to its verdict', 
     .getByText(/^The load balancer stops routing to master/)
     .first()
     .waitFor()
-  if (isSoak) await headline(page, /^Recovering: waiting for the apiserver/)
+  await headline(page, /^Recovering: waiting for the apiserver/)
   await expectUsable(page, 'drill')
   // The host is shared, so a limit may be missed.
   await outcome(page, /^Drill: .*: (done|exceeded a limit|failed)/)
@@ -68,7 +68,7 @@ test('the web UI shows the cluster, and a drill from its start to its verdict', 
   await mustBeWell()
 })
 
-test.runIf(isSoak)('buttons back up and move the leader', async () => {
+test('buttons back up and move the leader', async () => {
   const page = await open(url)
   const next = await follower()
 
@@ -82,7 +82,7 @@ test.runIf(isSoak)('buttons back up and move the leader', async () => {
   expect(await leads(next, 'main')).toBe(true)
 })
 
-test.runIf(isSoak)('it refuses what would break quorum, and works while the API is down', async () => {
+test('it refuses what would break quorum, and works while the API is down', async () => {
   const page = await open(url)
   const [first, second] = (await machinesOf('master')).map(({ id }) => id)
 

@@ -3,12 +3,10 @@ import { type Target, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost, votersOf } from '../../e2e/support/expectations.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { etcdctl, follower, inside, leads, machinesOf, masterOf } from '../../e2e/support/machines.ts'
-import { clusterName, isSoak } from '../../e2e/support/place.ts'
+import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
-
-const soak = test.runIf(isSoak)
 
 let target: Target
 
@@ -53,7 +51,7 @@ test('a master in another seat leads when asked to', async () => {
   expect(refused).toMatchObject({ code: 2, err: expect.stringContaining('Valid masters: a, b, c.') })
 })
 
-soak('a disk of etcd is full: `validate` names it, writes go on, and its member stays', async () => {
+test('a disk of etcd is full: `validate` names it, writes go on, and its member stays', async () => {
   const voters = await votersOf('main')
   const master = await follower()
   const disk = '/var/lib/holdfast/volumes/main'

@@ -8,12 +8,10 @@ import { targetOf } from '../../e2e/support/client.ts'
 import { nothingLost, slack } from '../../e2e/support/expectations.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { cloud, inside, leads, machinesOf, tryInside } from '../../e2e/support/machines.ts'
-import { clusterName, home, isSoak } from '../../e2e/support/place.ts'
+import { clusterName, home } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { defined, eventually, throughout } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
-
-const soak = test.runIf(isSoak)
 
 /** A master whose members are followers, so stopping them causes no election. */
 let master: Machine
@@ -126,7 +124,7 @@ test('`start` starts all of it again, each after what it needs', async () => {
   await mustBeWell()
 })
 
-soak('a rolling restart of the apiservers loses no write and fails few requests', async () => {
+test('a rolling restart of the apiservers loses no write and fails few requests', async () => {
   const before = await status('kube-apiserver')
   const writer = await startWriter(targetOf(clusterName))
   await mustRun(component('restart', 'kube-apiserver', '--rolling'))

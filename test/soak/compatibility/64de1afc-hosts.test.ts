@@ -64,11 +64,7 @@ beforeAll(async () => {
     addons: { storage: false, metricsServer: false },
     repair: { after: '30s', boot: '30s' },
   }
-  const file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  const file = await bed.declare(spec)
   await runOld(['create', '-f', file, '--accept-new-host-keys'])
   await runOld(['update', 'cluster', 'farm', '--yes'])
   admin = targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf'))

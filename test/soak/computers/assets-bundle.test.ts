@@ -7,7 +7,6 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { missingPackages } from '../../../src/assets/host-packages.ts'
 import { resolveHome } from '../../../src/base/system/home.ts'
 import { changeByte } from '../../assets/scratch.ts'
-import { isSoak } from '../../e2e/support/place.ts'
 
 const main = join(import.meta.dirname, '../../../src/cli/main.ts')
 const isPossible = process.getuid?.() === 0 && (await missingPackages()).length === 0
@@ -107,26 +106,23 @@ describe.runIf(isPossible)('a host with an air gap', () => {
     expect((await airGapped('assets', 'list')).code).toBe(0)
   })
 
-  test.runIf(isSoak)(
-    'a byte that was changed in its cache is noticed, and the bundle brings back what it was',
-    async () => {
-      const before = await manifests(cache)
-      const kubelet = join(await assetOf('kubernetes'), 'files', 'kubelet')
-      await changeByte(kubelet)
+  test('a byte that was changed in its cache is noticed, and the bundle brings back what it was', async () => {
+    const before = await manifests(cache)
+    const kubelet = join(await assetOf('kubernetes'), 'files', 'kubelet')
+    await changeByte(kubelet)
 
-      const listed = await airGapped('assets', 'list')
-      const alone = await airGapped('kubectl', 'version', '--client')
-      const fetched = await airGapped('assets', 'fetch', '--bundle', join(base, 'holdfast-assets.tar'))
+    const listed = await airGapped('assets', 'list')
+    const alone = await airGapped('kubectl', 'version', '--client')
+    const fetched = await airGapped('assets', 'fetch', '--bundle', join(base, 'holdfast-assets.tar'))
 
-      expect(listed.code).toBe(3)
-      expect(listed.text).toContain(`${kubelet} was modified.`)
-      expect(alone).toMatchObject({ code: 1, text: expect.stringContaining(`${kubelet} was modified.`) })
-      expect(fetched, fetched.text).toMatchObject({ code: 0 })
-      expect(fetched.text).toMatch(/The cached copy of .* is corrupt/)
-      expect(await manifests(cache)).toEqual(before)
-      const linked = await stat(join(await assetOf('bin'), 'files', 'kubelet'))
-      expect(linked.ino).toBe((await stat(kubelet)).ino)
-      expect((await airGapped('assets', 'list', '--verify')).code).toBe(0)
-    },
-  )
+    expect(listed.code).toBe(3)
+    expect(listed.text).toContain(`${kubelet} was modified.`)
+    expect(alone).toMatchObject({ code: 1, text: expect.stringContaining(`${kubelet} was modified.`) })
+    expect(fetched, fetched.text).toMatchObject({ code: 0 })
+    expect(fetched.text).toMatch(/The cached copy of .* is corrupt/)
+    expect(await manifests(cache)).toEqual(before)
+    const linked = await stat(join(await assetOf('bin'), 'files', 'kubelet'))
+    expect(linked.ino).toBe((await stat(kubelet)).ino)
+    expect((await airGapped('assets', 'list', '--verify')).code).toBe(0)
+  })
 })

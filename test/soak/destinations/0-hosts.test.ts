@@ -40,11 +40,7 @@ test("a host's agent copies its own backups to a bucket, and its key is in no pr
     hosts: [{ name, role: 'master', ...ssh }],
     backups: { destination: url, endpoint: server.endpoint },
   }
-  const file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  const file = await bed.declare(spec)
   await bed.run(['create', '-f', file, '--accept-new-host-keys'])
 
   bed.env = withKey

@@ -1,5 +1,3 @@
-import { writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { sh } from '../../e2e/support/administrator.ts'
 import { lenient, traces } from '../../e2e/support/drills.ts'
@@ -15,11 +13,7 @@ test('three masters and a spare share an address, and a drill is not run without
   const addons = { storage: false, loadBalancer: false, metricsServer: false }
   const balancer = { kind: 'vip', address: bed.address(100) }
   const spec = { cloud: 'hosts', hosts, addons, balancer, repair: { after: '45s', boot: '30s' } }
-  const file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  const file = await bed.declare(spec)
   await bed.run(['create', '-f', file, '--accept-new-host-keys'])
   await bed.run(['update', 'cluster', 'farm', '--yes'])
   await bed.run(['validate', 'cluster', 'farm', '--quick', '--wait', '2m'])

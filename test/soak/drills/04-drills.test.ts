@@ -3,7 +3,7 @@ import { get, targetOf } from '../../e2e/support/client.ts'
 import { drill, nothingIsLeft, tracesOn } from '../../e2e/support/drills.ts'
 import { askJson, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { follower } from '../../e2e/support/machines.ts'
-import { clusterName, isSoak } from '../../e2e/support/place.ts'
+import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
@@ -36,22 +36,19 @@ async function noNamespaceIsLeft() {
   expect(kept.map(({ metadata }) => metadata.name).join()).not.toContain('holdfast-drill-')
 }
 
-test.runIf(isSoak)(
-  'a drill is killed: its fault ends by itself, and `drill stop` removes the rest',
-  async () => {
-    const running = await begin('hang-apiserver', '5s')
+test('a drill is killed: its fault ends by itself, and `drill stop` removes the rest', async () => {
+  const running = await begin('hang-apiserver', '5s')
 
-    running.child.kill('SIGKILL')
+  running.child.kill('SIGKILL')
 
-    await eventually('the fault ends', 30_000, nothingIsLeft)
-    expect(await askJson(['drill', 'stop', clusterName])).toMatchObject({ drill: 'hang-apiserver' })
-    await noNamespaceIsLeft()
-    expect(await askJson(['drill', 'stop', clusterName])).toEqual({ cluster: clusterName, machines: [] })
-    await mustBeWell()
-  },
-)
+  await eventually('the fault ends', 30_000, nothingIsLeft)
+  expect(await askJson(['drill', 'stop', clusterName])).toMatchObject({ drill: 'hang-apiserver' })
+  await noNamespaceIsLeft()
+  expect(await askJson(['drill', 'stop', clusterName])).toEqual({ cluster: clusterName, machines: [] })
+  await mustBeWell()
+})
 
-test.runIf(isSoak)('`drill stop` ends a drill that runs in another process', async () => {
+test('`drill stop` ends a drill that runs in another process', async () => {
   const running = await begin('partition-one-way', '10m')
 
   await askJson(['drill', 'stop', clusterName])

@@ -5,7 +5,7 @@ import { isNearStall, watchDisk } from '../../e2e/support/disk.ts'
 import { inTime, nothingLost, nothingStale, slack, votersOf } from '../../e2e/support/expectations.ts'
 import { askJson, holdfast } from '../../e2e/support/holdfast.ts'
 import { etcdIds, inside, inventory, machinesOf, masterOf } from '../../e2e/support/machines.ts'
-import { clusterName, isSoak } from '../../e2e/support/place.ts'
+import { clusterName } from '../../e2e/support/place.ts'
 import { deployProbe, servicesWork } from '../../e2e/support/probe.ts'
 import { watchProcessors } from '../../e2e/support/processors.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
@@ -31,13 +31,9 @@ const lateShare = 0.01
 
 /** 00-demo.test.ts kills a follower and the leader that keep their volumes. The soak tries every combination. */
 const kills = [
-  ...(isSoak
-    ? [
-        { which: 'follower', loses: false },
-        { which: 'leader', loses: false },
-        { which: 'leader', loses: true },
-      ]
-    : []),
+  { which: 'follower', loses: false },
+  { which: 'leader', loses: false },
+  { which: 'leader', loses: true },
   { which: 'follower', loses: true },
 ]
 

@@ -7,7 +7,7 @@ import { get, type Target, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost, slack, votersOf } from '../../e2e/support/expectations.ts'
 import { askJson, holdfast } from '../../e2e/support/holdfast.ts'
 import { cloud, follower, inside, inventory, leads, machinesOf, pidOf } from '../../e2e/support/machines.ts'
-import { clusterName, isSoak } from '../../e2e/support/place.ts'
+import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { defined, eventually, throughout } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
@@ -163,48 +163,45 @@ test('the leading controllers are killed: others take over', async () => {
   await mustBeWell()
 })
 
-test.runIf(isSoak)(
-  'an etcd member that serves nothing is started again, and serves as soon as the others are heard',
-  async () => {
-    const master = await follower()
-    const voters = await votersOf('main')
-    const etcd = async (): Promise<string> => (await inside(master, "pgrep -f '^etcd .*:2379'")).trim()
-    const said = () => inside(master, 'journalctl --no-pager -q -b -u holdfast-agent')
-    const before = await etcd()
-    const writer = await startWriter(target)
+test('an etcd member that serves nothing is started again, and serves as soon as the others are heard', async () => {
+  const master = await follower()
+  const voters = await votersOf('main')
+  const etcd = async (): Promise<string> => (await inside(master, "pgrep -f '^etcd .*:2379'")).trim()
+  const said = () => inside(master, 'journalctl --no-pager -q -b -u holdfast-agent')
+  const before = await etcd()
+  const writer = await startWriter(target)
 
-    // Clients, and so its own agent, still reach it.
-    await inside(
-      master,
-      `nft -f - <<'END'
+  // Clients, and so its own agent, still reach it.
+  await inside(
+    master,
+    `nft -f - <<'END'
 table inet cut {
   chain in { type filter hook input priority -300; tcp dport 2380 drop; tcp sport 2380 drop; }
   chain out { type filter hook output priority -300; tcp dport 2380 drop; tcp sport 2380 drop; }
 }
 END`,
-    )
-    try {
-      await eventually('validate names it', 20_000, async () => {
-        const { out } = await holdfast(['validate', 'cluster', clusterName, '--quick'])
-        expect(out).toMatch(/etcd main.* is reachable but cannot serve linearizable reads/)
-      })
-      // On a busy host, one answer that times out makes the agent count its 30 s again.
-      await eventually('it is ended', 120_000, async () => {
-        expect(await said()).toMatch(
-          /etcd main: restart: the others have quorum, but the member has served no requests for 3\d s/,
-        )
-        expect(await etcd()).not.toContain(before)
-      })
-      await eventually('it runs again', 30_000, async () => expect(await etcd()).toMatch(/^\d+$/))
-    } finally {
-      await inside(master, 'nft delete table inet cut')
-    }
+  )
+  try {
+    await eventually('validate names it', 20_000, async () => {
+      const { out } = await holdfast(['validate', 'cluster', clusterName, '--quick'])
+      expect(out).toMatch(/etcd main.* is reachable but cannot serve linearizable reads/)
+    })
+    // On a busy host, one answer that times out makes the agent count its 30 s again.
+    await eventually('it is ended', 120_000, async () => {
+      expect(await said()).toMatch(
+        /etcd main: restart: the others have quorum, but the member has served no requests for 3\d s/,
+      )
+      expect(await etcd()).not.toContain(before)
+    })
+    await eventually('it runs again', 30_000, async () => expect(await etcd()).toMatch(/^\d+$/))
+  } finally {
+    await inside(master, 'nft delete table inet cut')
+  }
 
-    await mustBeWell()
-    expect(await votersOf('main')).toEqual(voters)
-    nothingLost(await writer.stop(), 100)
-  },
-)
+  await mustBeWell()
+  expect(await votersOf('main')).toEqual(voters)
+  nothingLost(await writer.stop(), 100)
+})
 
 /** A connection through the endpoint, and the master that it ends at: each apiserver's certificate names its address. */
 async function keptConnection(): Promise<{ kept: TLSSocket; master: Machine }> {

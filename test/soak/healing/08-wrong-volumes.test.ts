@@ -5,7 +5,7 @@ import type { Stamp } from '../../../src/core/quorum/records.ts'
 import { type Target, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost, votersOf } from '../../e2e/support/expectations.ts'
 import { cloud, inside, inventory, masterOf, tryInside } from '../../e2e/support/machines.ts'
-import { clusterName, isSoak } from '../../e2e/support/place.ts'
+import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { changeStamp, damageLog, imageOf, releaseLoop } from '../../e2e/support/volume-file.ts'
 import { defined, eventually, throughout } from '../../e2e/support/wait.ts'
@@ -49,7 +49,7 @@ async function mustBeRefused(machine: string, why: RegExp): Promise<void> {
   const found = await inside({ id: machine }, listing)
   expect(found).toContain('.wal')
   await throughout(
-    isSoak ? 10_000 : 4_000,
+    10_000,
     async () => {
       const pods = await inside({ id: machine }, 'ls /etc/kubernetes/manifests')
       // Nor an apiserver, which would have no etcd to speak to.
@@ -86,7 +86,7 @@ describe('a volume that is not this seat’s own is refused and left as it is', 
     nothingLost(await writer.stop(), 100)
   })
 
-  test.runIf(isSoak)('another seat’s, copied over its own; put right, the same member returns', async () => {
+  test('another seat’s, copied over its own; put right, the same member returns', async () => {
     const [mine, others] = [await volumeOf('c'), await volumeOf('a')]
     const machine = await bootWithout('c')
     releaseLoop(mine)
@@ -105,28 +105,25 @@ describe('a volume that is not this seat’s own is refused and left as it is', 
   })
 })
 
-test.runIf(isSoak)(
-  'a member whose data is damaged is set aside when its machine boots, and joins again under a new id',
-  async () => {
-    const writer = await startWriter(target)
-    const volume = await volumeOf('c')
-    const machine = await bootWithout('c')
-    damageLog(volume)
+test('a member whose data is damaged is set aside when its machine boots, and joins again under a new id', async () => {
+  const writer = await startWriter(target)
+  const volume = await volumeOf('c')
+  const machine = await bootWithout('c')
+  damageLog(volume)
 
-    await cloud().releaseVolumes(machine)
+  await cloud().releaseVolumes(machine)
 
-    const said = () => inside({ id: machine }, 'journalctl --no-pager -q -b -u holdfast-agent')
-    await eventually('it is set aside', 120_000, async () =>
-      expect(await said()).toMatch(/etcd main: set-aside: the member's data is corrupt: ./),
-    )
-    await mustBeWell()
-    const now = await votersOf('main')
-    expect([...now.keys()]).toEqual([...voters.keys()])
-    for (const seat of ['a', 'b']) expect(now.get(seat)).toBe(voters.get(seat))
-    expect(now.get('c')).not.toBe(voters.get('c'))
-    // Nothing is deleted: what was damaged can still be looked at.
-    const kept = await inside({ id: machine }, `find ${mount}/set-aside-* -name '*.wal'`)
-    expect(kept).toContain(`set-aside-${voters.get('c')?.padStart(16, '0')}`)
-    nothingLost(await writer.stop(), 100)
-  },
-)
+  const said = () => inside({ id: machine }, 'journalctl --no-pager -q -b -u holdfast-agent')
+  await eventually('it is set aside', 120_000, async () =>
+    expect(await said()).toMatch(/etcd main: set-aside: the member's data is corrupt: ./),
+  )
+  await mustBeWell()
+  const now = await votersOf('main')
+  expect([...now.keys()]).toEqual([...voters.keys()])
+  for (const seat of ['a', 'b']) expect(now.get(seat)).toBe(voters.get(seat))
+  expect(now.get('c')).not.toBe(voters.get('c'))
+  // Nothing is deleted: what was damaged can still be looked at.
+  const kept = await inside({ id: machine }, `find ${mount}/set-aside-* -name '*.wal'`)
+  expect(kept).toContain(`set-aside-${voters.get('c')?.padStart(16, '0')}`)
+  nothingLost(await writer.stop(), 100)
+})

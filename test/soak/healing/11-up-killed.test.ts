@@ -7,7 +7,7 @@ import { isReady, nodes, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
 import { followHoldfast, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { cloud, inside, inventory } from '../../e2e/support/machines.ts'
-import { base, clusterName, home, homeFolder, isSoak, smallName } from '../../e2e/support/place.ts'
+import { base, clusterName, home, homeFolder, smallName } from '../../e2e/support/place.ts'
 import { deployProbe, servicesWork } from '../../e2e/support/probe.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { defined, eventually } from '../../e2e/support/wait.ts'
@@ -199,7 +199,7 @@ async function stoppedUp(at: string) {
   throw new Error('The state store is always locked')
 }
 
-test.runIf(isSoak).each(['Create network', waitsForChecks])(
+test.each(['Create network', waitsForChecks])(
   'a second up at the same time waits, naming the first one’s process: %s',
   async (at) => {
     const first = await stoppedUp(at)
@@ -262,7 +262,7 @@ async function killDuring(words: readonly string[], victim: Victim, afterMs: num
   return victim === 'cloud' ? isThere : wasKilled
 }
 
-describe.runIf(isSoak)('up is killed at seeded times', () => {
+describe('up is killed at seeded times', () => {
   const seed = Number(process.env.HOLDFAST_E2E_SEED ?? Date.now() % 1_000_000)
   const random = randomOf(seed)
   // The command is killed, or the local cloud's process, or both at once: while one master comes up, or three.

@@ -1,4 +1,3 @@
-import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { assetContext, obtainProbe } from '../../../src/assets/resolve.ts'
@@ -41,15 +40,13 @@ let stored: Stored
 test('three masters are created over SSH, one of them on a host that has nothing but systemd and sshd', async () => {
   await bed.hosts[2]?.host.run(['sh', '-c', makeBare])
   const list = bed.hosts.map(({ name, ssh }) => ({ name, role: 'master', ...ssh }))
-  const file = join(bed.computer, 'farm.yaml')
   const spec = {
     cloud: 'hosts',
     hosts: list,
     balancer: { kind: 'vip', address: shared() },
     networking: { loadBalancerCidr: `${bed.address(192)}/28` },
   }
-  const cluster = { apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }
-  await writeFile(file, JSON.stringify(cluster))
+  const file = await bed.declare(spec)
 
   expect(await holdfast('host', 'check', '-f', file, '--accept-new-host-keys')).toContain('can be used')
   expect(await holdfast('create', '-f', file, '--accept-new-host-keys')).toMatch(

@@ -1,5 +1,3 @@
-import { writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
@@ -55,11 +53,7 @@ beforeAll(async () => {
     files: [{ path: tokens, content: { fromEnv: 'TOKENS' }, roles: ['master'] }],
   }
   bed.env = { TOKENS: 'open-sesame,client,1,system:masters\n' }
-  const file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  const file = await bed.declare(spec)
   await run(['create', '-f', file, '--accept-new-host-keys'])
   await run([...update, '--yes'])
   const { ca } = targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf'))

@@ -1,5 +1,4 @@
 import { readFileSync } from 'node:fs'
-import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
@@ -43,11 +42,7 @@ beforeAll(async () => {
     addons: { storage: false, metricsServer: false },
     repair: { after: '30s', boot: '30s' },
   }
-  file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  file = await bed.declare(spec)
   await run(['create', '-f', file, '--accept-new-host-keys'])
   console.log(await run(['update', 'cluster', 'farm', '--yes']))
   admin = targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf'))

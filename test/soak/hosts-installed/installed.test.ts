@@ -1,5 +1,3 @@
-import { writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { beforeAll, expect, test } from 'vitest'
 import { kubernetes } from '../../../src/base/constants.ts'
@@ -20,11 +18,7 @@ let target: Target
 beforeAll(async () => {
   const hosts = bed.hosts.map(({ name, ssh }, at) => ({ name, role: at === 0 ? 'master' : 'node', ...ssh }))
   const spec = { hosts, addons: { storage: false, metricsServer: false } }
-  const file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  const file = await bed.declare(spec)
   await run(['create', '-f', file, '--accept-new-host-keys'])
   await run(['update', 'cluster', 'farm', '--yes'])
   await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])

@@ -1,5 +1,3 @@
-import { writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { kubectl, sh } from '../../e2e/support/administrator.ts'
 import { ensure, isReady, nodes, type Target, targetIn } from '../../e2e/support/client.ts'
@@ -50,11 +48,7 @@ beforeAll(async () => {
   const hosts = bed.hosts.map(({ name, ssh }, at) => ({ name, role: at < 3 ? 'master' : 'node', ...ssh }))
   const balancer = { kind: 'vip', address: bed.address(100) }
   const spec = { hosts, balancer, addons: { storage: false, metricsServer: false } }
-  const file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  const file = await bed.declare(spec)
   await run(['create', '-f', file, '--accept-new-host-keys'])
   await run(['update', 'cluster', 'farm', '--yes'])
   await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])

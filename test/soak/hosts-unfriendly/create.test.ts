@@ -1,5 +1,3 @@
-import { writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { sh } from '../../e2e/support/administrator.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
@@ -24,11 +22,7 @@ test('a cluster is created behind a proxy, with a worker that has neither Kubern
     networking: { podCidr: '10.244.0.0/16' },
     addons: { storage: false, metricsServer: false },
   }
-  const file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  const file = await bed.declare(spec)
 
   await run(['create', '-f', file, '--accept-new-host-keys'])
   await run(['update', 'cluster', 'farm', '--yes'])

@@ -1,5 +1,3 @@
-import { writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
 import { hostBed } from '../../e2e/support/host-bed.ts'
 import { runAt } from '../../e2e/support/operator.ts'
@@ -61,9 +59,7 @@ test('a host that enforces SELinux joins as a worker, and passes validate', asyn
     { name: 'vm', role: 'node', ...vm.ssh },
   ]
   const spec = { hosts, addons: { metricsServer: false } }
-  const file = join(bed.computer, 'farm.yaml')
-  const cluster = { apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }
-  await writeFile(file, JSON.stringify(cluster))
+  const file = await bed.declare(spec)
 
   await holdfast('create', '-f', file, '--accept-new-host-keys')
   await holdfast('update', 'cluster', 'farm', '--yes')

@@ -1,4 +1,4 @@
-import { rm, writeFile } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
@@ -81,11 +81,7 @@ beforeAll(async () => {
     addons: { storage: false, metricsServer: false },
     repair: { after: '30s', boot: '30s' },
   }
-  const file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  const file = await bed.declare(spec)
   await run(['create', '-f', file, '--accept-new-host-keys'])
   await run(['update', 'cluster', 'farm', '--yes'])
   former = admin = await readAdmin()

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { bundleAgent } from '../../../src/assets/agent-bundle.ts'
 import { borrow, gitUrl, installGlobally, installInApp, pack, runIn } from '../../e2e/support/installed.ts'
-import { isSoak, project } from '../../e2e/support/place.ts'
+import { project } from '../../e2e/support/place.ts'
 
 /** What takes no machines. The other files here run the demo and the library on real clusters. */
 const folder = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
@@ -22,12 +22,12 @@ const examples = (page: string): string[] =>
     ([, code = '']) => code,
   )
 
-const packedInApp = {
-  how: 'in a project from `npm pack`',
-  above: app,
-  install: async () => installInApp(app, await pack(folder)),
-}
-const slowerWays = [
+const ways = [
+  {
+    how: 'in a project from `npm pack`',
+    above: app,
+    install: async () => installInApp(app, await pack(folder)),
+  },
   {
     how: 'globally from `npm pack`',
     above: join(prefix, 'lib'),
@@ -39,7 +39,6 @@ const slowerWays = [
     install: async () => installInApp(join(folder, 'from-git'), await gitUrl(folder)),
   },
 ]
-const ways = isSoak ? [packedInApp, ...slowerWays] : [packedInApp]
 
 describe.each(ways)('installed $how', ({ above, install }) => {
   const installed = join(above, 'node_modules/holdfast')

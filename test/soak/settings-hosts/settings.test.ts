@@ -1,5 +1,3 @@
-import { writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { podSettings } from '../../../src/control-plane/kubeadm/manifests/pod-settings.ts'
@@ -30,11 +28,7 @@ async function declare(masters: string, settings: object, verb = 'replace'): Pro
   }))
   const addons = { storage: false, loadBalancer: false, metricsServer: false }
   const spec = { cloud: 'hosts', hosts, addons, ...settings }
-  const file = join(bed.computer, 'farm.yaml')
-  await writeFile(
-    file,
-    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
-  )
+  const file = await bed.declare(spec)
   await bed.run([verb, '-f', file, ...(verb === 'create' ? ['--accept-new-host-keys'] : [])])
 }
 
