@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../base/errors.ts'
 import { type Backup, byAge } from '../../state/backups/backup.ts'
+import { isFromFuture } from '../../state/backups/retention.ts'
 import { inUnits } from '../../state/store/heartbeats.ts'
 
 const minuteMs = 60_000
@@ -102,9 +103,12 @@ export function whenTaken(takenAt: string, nowMs = Date.now()): string {
  */
 export function chooseBackup(backups: readonly Backup[], word: string, cluster: string, now: Date): Backup {
   const beforeMs = idForm.test(word) ? Number.NaN : timeOf(word, now.getTime())
+  // A master's clock may be ahead of this one.
+  const isInTime = (one: Backup): boolean =>
+    word === 'latest' ? !isFromFuture(one, beforeMs) : Date.parse(one.takenAt) <= beforeMs
   const backup =
     backups.find(({ id }) => id === word) ??
-    backups.toSorted(byAge).find(({ etcd, takenAt }) => etcd === 'main' && Date.parse(takenAt) <= beforeMs)
+    backups.toSorted(byAge).find((one) => one.etcd === 'main' && isInTime(one))
   if (backup) return backup
   const which = Number.isNaN(beforeMs) ? word : `from before ${localTime(beforeMs)}`
   throw new HoldfastError('backup-not-found', `${cluster} has no backup ${which}`, {

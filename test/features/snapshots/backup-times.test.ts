@@ -57,6 +57,14 @@ test.each([
   expect(chosen(word, now)).toBe(time)
 })
 
+test("`latest` tolerates a master's clock that is slightly ahead, but not a wrong one", () => {
+  const backups = [86_400, 20, -900].map((seconds) =>
+    sampleBackup(new Date(Date.parse(afternoon) + seconds * 1000)),
+  )
+
+  expect(chooseBackup(backups, 'latest', 'try', new Date(afternoon))).toBe(backups[1])
+})
+
 test('a file takes precedence over all but the plain spellings', () => {
   const words = ['2026-12-30', 'yesterday', '1h', '14:05Z', '14:05', 'latest']
 
