@@ -1,10 +1,13 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { hasObject, indexFormat } from '../../src/kube/etcd/snapshot-index.ts'
 import { withPlainSnapshot } from '../../src/operations/backups/secrets.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { openCluster } from '../../src/operations/operation.ts'
 import { openLostCluster } from '../../src/operations/recovery/lost-cluster.ts'
+import { parseKeyFile } from '../../src/state/backups/age.ts'
+import { unsealIndex } from '../../src/state/backups/state.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { declare, testOperation } from '../operations/support.ts'
 
@@ -28,4 +31,19 @@ test('a backup of version 2 opens with the operator’s key, and with the cluste
   expect(await read(keyFile)).toBe('a snapshot')
   await operation.store.put(keys.secretsKeys('try'), state['pki/private/secrets-keys.json'])
   expect(await read()).toBe('a snapshot')
+})
+
+test('a snapshot index of version 1 finds its objects', async () => {
+  const read = (path: string) => readFileSync(join(import.meta.dirname, '../fixtures', path), 'utf8')
+  const backup = JSON.parse(read('59766f9/main-20261226t230000z.json'))
+  const key = (await parseKeyFile(read('59766f9/backup.key'))) ?? ''
+
+  const text = await unsealIndex(read(`4924c05a/${backup.id}.state.age`), backup, key)
+
+  const index = indexFormat.parse(text ?? '', 'the index')
+  expect(index.namespaces).toContainEqual({ name: 'shop', createRevision: 2, isTerminating: false })
+  expect(['map-1', 'map-2'].map((name) => hasObject(index, 'configmaps', 'shop', name))).toEqual([
+    true,
+    false,
+  ])
 })
