@@ -30,7 +30,7 @@ const printed: Record<string, string> = {
   App: `${source('features/fleet/status.ts')}.AppStatus`,
   Asset: `${source('assets/list.ts')}.ListedAsset`,
   Backup: `${source('operations/backups/backups.ts')}.ListedBackup`,
-  BackupDiff: `${source('features/snapshots/diff.ts')}.NamespaceDiff & { snapshot: string; namespace: string }`,
+  BackupDiff: `${source('features/snapshots/diff.ts')}.NamespaceDiff & { snapshot: string; takenAt?: string; namespace: string }`,
   VerifiedBackup: `${source('operations/backups/verify.ts')}.VerifiedBackup`,
   DeletedBackup: `${source('operations/backups/delete.ts')}.DeletedBackup`,
   BackupKey: `${source('operations/backups/keys.ts')}.BackupKey`,

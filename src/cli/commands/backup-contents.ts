@@ -250,7 +250,7 @@ function withSides<T>(
       const sides = { past, live, allowsOtherCluster: !!options.otherCluster }
       const couldSearch = choice.word !== undefined && source.takenAt !== undefined
       return action(operation, sides, source)
-        .catch((error: unknown) => Promise.reject(couldSearch ? suggestSearch(error) : error))
+        .catch(couldSearch ? suggestSearch : undefined)
         .finally(past.release)
     }
     if (cluster && options.kubeconfig === undefined && options.context === undefined)
@@ -261,11 +261,11 @@ function withSides<T>(
 }
 
 /** Adds a remedy if the specified backup was taken during or after the deletion. */
-function suggestSearch(error: unknown): unknown {
-  if (!(error instanceof HoldfastError) || !error.message.startsWith('The snapshot')) return error
+async function suggestSearch(error: unknown): Promise<never> {
+  const { NotInSnapshotError } = await import('../../features/snapshots/scope.ts')
+  if (!(error instanceof NotInSnapshotError)) throw error
   const { code, message, remedy = '' } = error
-  if (code !== 'object-not-found' && code !== 'namespace-terminating') return error
-  return new HoldfastError(code, message, {
+  throw new HoldfastError(code, message, {
     remedy: `Omit the BACKUP argument to use the newest backup that has it. ${remedy}`,
   })
 }

@@ -5,9 +5,10 @@ import { isWebhookUnreachable } from '../../kube/api/admission.ts'
 import { KubeApiError } from '../../kube/api/api.ts'
 import { groupOf, isClaim, nameOf, templateOfClaim, typeOf, unfinished } from './objects.ts'
 import { isInput } from './plan.ts'
+import { limitsClaims } from './plan-creation.ts'
 import type { Outcome, Step } from './step.ts'
 import { checkStop, type Target } from './target.ts'
-import { removeClaims } from './volumes.ts'
+import { removeClaims, waitUntilBound } from './volumes.ts'
 import { finish, write } from './write.ts'
 
 /**
@@ -62,9 +63,12 @@ export async function applyRestore(target: Target, outcomes: ReadonlyMap<Step, O
     if (outcome.isWritten && !outcome.kept && needsOwners) open.set(step, outcome)
     // An operator may reject or replace dependents without an owner reference, so add it as soon as the owners exist.
     for (const [one, its] of open) {
+      const isLast = limitsClaims(one.item.object)
+      if (isLast && remaining.size > 0) continue
       if (one.item.object.metadata.ownerReferences?.some(({ uid }) => remaining.has(uid))) continue
       open.delete(one)
       await attempt(target, one, its, async () => {
+        if (isLast) await waitUntilBound(target, [...outcomes.keys()])
         its.missingOwners = await finish(target, one)
       })
     }

@@ -3,7 +3,7 @@ import { mapLimit } from '../../base/pool.ts'
 import { blockerIn, isNamespaceUnprepared, isWebhookUnreachable } from '../../kube/api/admission.ts'
 import { isKubeReason, KubeApiError } from '../../kube/api/api.ts'
 import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
-import { collectionOf, nameOf, typeOf } from './objects.ts'
+import { type AnyObject, collectionOf, nameOf, typeOf } from './objects.ts'
 import { maxConcurrentRequests } from './read-namespace.ts'
 import type { Step } from './step.ts'
 import { pathIn, type Target } from './target.ts'
@@ -25,7 +25,9 @@ export const withRefusals = (target: Target, steps: readonly Step[], isApplied: 
       const message = messageOf(error)
       // The PVC that is replaced still counts against the quota. Otherwise, delete nothing that could not be recreated.
       if (step.action === 'replace')
-        return message.includes('exceeded quota') ? step : { ...step, obstacle: message }
+        return message.includes('exceeded quota') && usageOf(step.object) === usageOf(step.live)
+          ? step
+          : { ...step, obstacle: message }
       if (isApplied || isNamespaceUnprepared(message) || message.includes('is being terminated')) return step
       if (isWebhookUnreachable(message)) return warned(step, `it has to wait for a webhook: ${message}`)
       const freed = step.action === 'create' && withoutRefused(step.object, error)
@@ -34,6 +36,9 @@ export const withRefusals = (target: Target, steps: readonly Step[], isApplied: 
       return isRefusal ? { ...step, obstacle: message } : step
     }
   })
+
+const usageOf = (claim: AnyObject | undefined): string =>
+  JSON.stringify([claim?.spec?.['storageClassName'], claim?.spec?.['resources']])
 
 const warned = (step: Step, warning: string): Step => ({
   ...step,
@@ -63,7 +68,11 @@ async function tryOverwrite(target: Target, step: Step): Promise<Step> {
     const { uid: _uid, resourceVersion: _version, ...metadata } = object.metadata
     const replacement: Step = { ...step, action: 'replace', object: { ...object, metadata } }
     return tryCreate(target, replacement).then(
-      () => warned(replacement, 'it is immutable, so it is deleted and created again'),
+      () =>
+        warned(
+          replacement,
+          'it is immutable, so it is deleted and created again. Nodes cache it until all pods that use it have stopped, so a rolling restart is not enough',
+        ),
       (refusal: unknown) => ({
         ...step,
         obstacle: `it is immutable, and cannot be recreated: ${messageOf(refusal)}`,

@@ -21,10 +21,11 @@ export function planCreation(item: Item, wanted: AnyObject, facts: RestoreFacts)
   const skip = planSkip(item, facts)
   if (skip) return { action: 'skip', item, object: wanted, fields: [], ...skip }
   const { changes, dropped, ...rest }: Changes = resource.isCustom
-    ? { warning: operatorWarning(item) }
+    ? { warning: operatorWarning(item, facts) }
     : changesOf(past, facts)
   const hasStatus = resource.isCustom && past.status !== undefined
-  const needsMore = hasStatus || isFinishedJob(past) || (past.metadata.ownerReferences ?? []).length > 0
+  const needsMore =
+    hasStatus || isFinishedJob(past) || limitsClaims(past) || (past.metadata.ownerReferences ?? []).length > 0
   const annotations = {
     ...without(wanted.metadata.annotations, (key) => dropped?.test(key) === true),
     [restoredFrom]: past.metadata.uid ?? '',
@@ -39,6 +40,15 @@ export function planCreation(item: Item, wanted: AnyObject, facts: RestoreFacts)
   }
   return { action: 'create', item, object, fields: [], ...rest }
 }
+
+const limitsOf = ({ spec }: AnyObject) => (spec?.['limits'] ?? []) as { type: string }[]
+
+/**
+ * A LimitRange rejects every update of a PVC outside its limits, even the one that binds it. Those limits are therefore
+ * restored last. The others cannot wait, because they give pods their defaults.
+ */
+export const limitsClaims = (object: AnyObject): boolean =>
+  typeOf(object) === 'limitrange' && limitsOf(object).some(({ type }) => type === 'PersistentVolumeClaim')
 
 interface Changes extends Pick<Step, 'warning' | 'obstacle' | 'volume'> {
   /** To the spec. */
@@ -75,6 +85,8 @@ function changesOf(past: AnyObject, facts: RestoreFacts): Changes {
       return (spec['volumes'] as object[] | undefined)?.some((volume) => 'hostPath' in volume)
         ? {}
         : { changes: { nodeName: undefined } }
+    case 'limitrange':
+      return { changes: { limits: limitsOf(past).filter(({ type }) => type !== 'PersistentVolumeClaim') } }
     case 'service':
       return staysInternal(past, facts) ? internal(past, facts) : { warning: previousAddressWarning(past) }
     case 'persistentvolumeclaim': {

@@ -19,7 +19,7 @@ import {
   type Unreadable,
 } from './read-namespace.ts'
 import { hasReadiness } from './readiness.ts'
-import { notInSnapshot, resolveName, withDependents } from './scope.ts'
+import { NotInSnapshotError, notInSnapshot, resolveName, withDependents } from './scope.ts'
 import type { Outcome, Readiness, RestoreFacts, Step } from './step.ts'
 import { readStorage, unclaimedWarnings } from './storage.ts'
 import { pathIn, type Target } from './target.ts'
@@ -111,7 +111,7 @@ export async function restoreFromSnapshot(
   const [past, live] = await readBoth(sides, options.namespace, namespace)
   if (!past.namespace) throw notInSnapshot(`namespace ${options.namespace}`)
   if (past.namespace.metadata.deletionTimestamp)
-    throw new HoldfastError(
+    throw new NotInSnapshotError(
       'namespace-terminating',
       `The snapshot was taken while ${options.namespace} was being deleted`,
       {

@@ -4,8 +4,13 @@ import { type Contents, typeOfResource } from './read-namespace.ts'
 
 /** Which objects of a namespace a restore covers. Pure. */
 
+/** This snapshot lacks what was requested, but another one may have it. */
+export class NotInSnapshotError extends HoldfastError {
+  declare readonly code: 'object-not-found' | 'namespace-terminating'
+}
+
 export const notInSnapshot = (what: string): HoldfastError =>
-  new HoldfastError('object-not-found', `The snapshot has no ${what}`, {
+  new NotInSnapshotError('object-not-found', `The snapshot has no ${what}`, {
     remedy: 'List its contents with `holdfast backup kubectl BACKUP -- get …`, or try an older backup.',
   })
 

@@ -35,9 +35,9 @@ const loadsData = (field: string): string => `its operator could load ${field} a
 const runsAgain = 'it requests a one-time action, which its operator would repeat'
 
 /** The API drops the status of a new object, so an operator may see it before the status is restored. */
-export function operatorWarning(item: Item): string {
+export function operatorWarning(item: Item, facts: RestoreFacts): string {
   const field = dataSourceOf(item)
-  if (isOneTime(item)) return runsAgain
+  if (isOneTime(item, facts)) return runsAgain
   return field ? loadsData(field) : 'a running operator may treat it as new'
 }
 
@@ -47,7 +47,7 @@ function whySkipped(item: Item, facts: RestoreFacts): string | undefined {
   if (type === 'pod' && object.spec?.['restartPolicy'] !== 'Always')
     return 'it may have finished since the snapshot, and would run again'
   if (isFinishedJob(object) && expiryOf(object) < facts.nowMs) return 'its TTL has expired'
-  if (isOneTime(item)) return runsAgain
+  if (isOneTime(item, facts)) return runsAgain
   if (hasNewerRelease(object, facts)) return 'Helm has installed or upgraded this release since the snapshot'
   // These may hold the result of an action, such as a backup.
   if (['secret', 'configmap', 'persistentvolumeclaim'].includes(type)) return undefined
@@ -56,7 +56,7 @@ function whySkipped(item: Item, facts: RestoreFacts): string | undefined {
     const uid = controllerOf(one.object)?.uid
     const owner = uid && facts.past.find((other) => other.object.metadata.uid === uid)
     if (!owner) break
-    if (isOneTime(owner) && !facts.named.includes(nameOf(owner.object)))
+    if (isOneTime(owner, facts) && !facts.named.includes(nameOf(owner.object)))
       return `it is part of ${nameOf(owner.object)}, a one-time action`
     owners.add(owner)
   }
@@ -69,10 +69,14 @@ const finalState = /^(succeeded|successful|completed?|finished|done|failed|abort
 const finishTime = /^(complet(ed|ion)|finish(ed)?|end(ed)?)(At|Time|Timestamp)?$/
 
 /** No API marks such kinds, so this goes by their names and by a status that reports an end. */
-function isOneTime({ resource, object: { kind, spec, status = {} } }: Item): boolean {
+function isOneTime(
+  { resource, object: { kind, metadata, spec, status = {} } }: Item,
+  { past }: RestoreFacts,
+): boolean {
   if (!resource.isCustom) return false
   if (/Restor|Recover/.test(kind)) return true
   if (/^(Scheduled|Cron|Recurring|Scaled)/.test(kind) || spec?.['schedule']) return false
+  if (actionKinds.test(kind) || valueAt(spec, ['trigger', 'manual']) !== undefined) return true
   const conditions = Array.isArray(status?.conditions) ? status.conditions : []
   const states = [
     status?.phase,
@@ -80,12 +84,14 @@ function isOneTime({ resource, object: { kind, spec, status = {} } }: Item): boo
     status?.['status'],
     ...conditions.map((one) => one.status === 'True' && one.type),
   ]
-  return (
-    actionKinds.test(kind) ||
-    valueAt(spec, ['trigger', 'manual']) !== undefined ||
+  const hasEnded =
     states.some((state) => typeof state === 'string' && finalState.test(state)) ||
     Object.entries(status ?? {}).some(([key, value]) => value && finishTime.test(key))
-  )
+  // The status of an application describes its last update: a healthy Argo Rollout is `Completed`.
+  const isItsWorkload = ({ object }: Item) =>
+    object.apiVersion === 'apps/v1' &&
+    object.metadata.ownerReferences?.some(({ uid }) => uid === metadata.uid)
+  return hasEnded && !past.some(isItsWorkload)
 }
 
 const dataSourceField =

@@ -1,8 +1,8 @@
-import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { HoldfastError } from '../../base/errors.ts'
 import { retry } from '../../base/until.ts'
 import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
 import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
-import { claimRefOf, isRetained, podsUsing, volumeNameOf, whyUnusable } from './claims.ts'
+import { claimRefOf, isRetained, noVolume, podsUsing, volumeNameOf, whyUnusable } from './claims.ts'
 import { type AnyObject, controllerOf, nameOf, restoredFrom } from './objects.ts'
 import type { Step } from './step.ts'
 import { listCore, pathIn, type Target, waitFor } from './target.ts'
@@ -60,7 +60,7 @@ export async function reserveVolumes(target: Target, steps: readonly Step[]): Pr
 /**
  * Deletes the PVCs that `--volumes` replaces, and the pods that use them. They all go at once, because a replica with
  * the old data could otherwise resync from one with an empty volume.
- * @returns why it failed
+ * @returns what is left on timeout
  */
 export async function removeClaims(target: Target, steps: readonly Step[]): Promise<string | undefined> {
   const { api, namespace } = target
@@ -79,31 +79,39 @@ export async function removeClaims(target: Target, steps: readonly Step[]): Prom
       preconditions: { resourceVersion: claim.metadata.resourceVersion },
     })
   }
-  try {
-    const present: Step[] = []
-    for (const step of steps) if (await current(step)) present.push(step)
-    for (const step of present) await retryingConflicts(() => remove(step))
-    const pods = (await listCore(target, 'Pod')).filter(controllerOf)
-    for (const { metadata } of new Set(present.flatMap(({ object }) => podsUsing(object, pods))))
-      await api
-        .delete(`/api/v1/namespaces/${namespace}/pods/${metadata.name}`, {
-          preconditions: { uid: metadata.uid },
-        })
-        .catch(ignoreKubeReason('Conflict'))
-    // Even `--wait 0` must not leave the application without its PVCs.
-    const deadlineMs = Math.max(target.deadlineMs, performance.now() + 60_000)
-    const reason = await waitFor({ ...target, deadlineMs }, async () => {
-      for (const step of steps)
-        if (await current(step)) return `${nameOf(step.object)} is still being deleted`
-      return undefined
-    })
-    // A Pending PVC may have taken its reserved volume just before it was deleted.
-    await reserveVolumes(target, steps)
-    return reason
-  } catch (error) {
-    if (target.stop.aborted) throw error
-    return messageOf(error)
-  }
+  const present: Step[] = []
+  for (const step of steps) if (await current(step)) present.push(step)
+  for (const step of present) await retryingConflicts(() => remove(step))
+  const pods = (await listCore(target, 'Pod')).filter(controllerOf)
+  for (const { metadata } of new Set(present.flatMap(({ object }) => podsUsing(object, pods))))
+    await api
+      .delete(`/api/v1/namespaces/${namespace}/pods/${metadata.name}`, {
+        preconditions: { uid: metadata.uid },
+      })
+      .catch(ignoreKubeReason('Conflict'))
+  // Even `--wait 0` must not leave the application without its PVCs.
+  const deadlineMs = Math.max(target.deadlineMs, performance.now() + 60_000)
+  const reason = await waitFor({ ...target, deadlineMs }, async () => {
+    for (const step of steps) if (await current(step)) return `${nameOf(step.object)} is still being deleted`
+    return undefined
+  })
+  // A Pending PVC may have taken its reserved volume just before it was deleted.
+  await reserveVolumes(target, steps)
+  return reason
+}
+
+/** Gives Kubernetes two of its 15-second sync periods to bind the PVCs. The readiness check reports the rest. */
+export async function waitUntilBound(target: Target, steps: readonly Step[]): Promise<void> {
+  const volumes = new Set(
+    steps.flatMap(({ object }) => volumeNameOf(object) ?? []).filter((name) => name !== noVolume),
+  )
+  await waitFor({ ...target, deadlineMs: performance.now() + 30_000 }, async () => {
+    const claims = await listCore(target, 'PersistentVolumeClaim')
+    const pending = claims.find(
+      (one) => one.status?.phase === 'Pending' && volumes.has(volumeNameOf(one) ?? ''),
+    )
+    return pending && `${nameOf(pending)} is waiting for its volume`
+  })
 }
 
 /** A StatefulSet or GitOps tool created the PVC first. Kubernetes ignores a reserved PV that is smaller than requested. */

@@ -17,6 +17,7 @@ import {
   typeOf,
   unfinished,
 } from './objects.ts'
+import { limitsClaims } from './plan-creation.ts'
 import type { Outcome, Step } from './step.ts'
 import { pathIn, type Target } from './target.ts'
 import { adoptClaim } from './volumes.ts'
@@ -24,10 +25,12 @@ import { adoptClaim } from './volumes.ts'
 /** The `unfinished` annotation's value once the status is restored. From then on, the cluster owns the status. */
 const lacksOwners = 'owners'
 
-/** A new namespace, CRD or quota takes a moment to become usable. */
+/** A new namespace, CRD or quota takes a moment to become usable. A quota also counts a deleted object for a moment. */
 const settling = { timeoutMs: 15_000, everyMs: 250 }
-const isSettling = (error: unknown): boolean =>
-  isKubeReason(error, 'NotFound') || isNamespaceUnprepared(messageOf(error))
+const isSettling = (error: unknown, { action }: Step): boolean =>
+  isKubeReason(error, 'NotFound') ||
+  isNamespaceUnprepared(messageOf(error)) ||
+  (action === 'replace' && messageOf(error).includes('exceeded quota'))
 
 /** Writes one object and its status. It can be repeated after a failure. */
 export async function write(target: Target, step: Step, outcome: Outcome): Promise<void> {
@@ -57,7 +60,10 @@ async function overwrite(api: KubeApi, path: string, { object, live = object }: 
 /** Orphans its dependents, which the garbage collector would otherwise delete. */
 async function remove(api: KubeApi, path: string, { live }: Step): Promise<void> {
   const { uid, resourceVersion } = live?.metadata ?? {}
-  await api.delete(path, { preconditions: { uid, resourceVersion }, propagationPolicy: 'Orphan' })
+  const now = (await api.tryGet<AnyObject>(path))?.metadata
+  // An earlier attempt may have deleted it.
+  if (now?.uid === uid && !now?.deletionTimestamp)
+    await api.delete(path, { preconditions: { uid, resourceVersion }, propagationPolicy: 'Orphan' })
   await until(async () => (await api.tryGet(path))?.metadata?.uid !== uid, settling)
 }
 
@@ -68,7 +74,7 @@ async function create(target: Target, step: Step, outcome: Outcome): Promise<voi
     await retry(
       () => target.api.create(path, object),
       settling,
-      (error) => !isSettling(error),
+      (error) => !isSettling(error, step),
     )
   } catch (error) {
     if (isKubeReason(error, 'AlreadyExists')) return keepExisting(target, step, outcome)
@@ -146,7 +152,8 @@ function withInterimCondition({ conditions = [], ...status }: NonNullable<AnyObj
 }
 
 /**
- * Adds owner references. A missing owner is left for later, or the garbage collector would delete the object.
+ * Adds owner references, and a LimitRange's limits for PVCs. A missing owner is left for later, or
+ * the garbage collector would delete the object.
  * @returns the missing owners
  */
 export async function finish(target: Target, step: Step): Promise<string[]> {
@@ -177,6 +184,10 @@ export async function finish(target: Target, step: Step): Promise<string[]> {
     ownerReferences: owners,
     annotations: { [unfinished]: missing.length === 0 ? null : lacksOwners },
   }
-  await api.patch(pathIn(target, step), { metadata: changes })
+  const lacksLimits = limitsClaims(step.item.object) && metadata.annotations?.[unfinished] !== lacksOwners
+  await api.patch(pathIn(target, step), {
+    metadata: changes,
+    ...(lacksLimits && { spec: step.item.object.spec }),
+  })
   return missing
 }

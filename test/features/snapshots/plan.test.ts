@@ -197,6 +197,18 @@ test.each([
   ])
 })
 
+test.each([
+  ['Rollout', { conditions: [{ type: 'Completed', status: 'True' }] }, 'ReplicaSet'],
+  ['ClickHouseInstallation', { status: 'Completed' }, 'StatefulSet'],
+  ['Database', { phase: 'Failed' }, 'Deployment'],
+])('a %s that runs an application is restored, although its status reports an end', (kind, status, owned) => {
+  const owner = of('example.com/v1', kind, { status })
+
+  const actions = actionsOf([owner, of('apps/v1', owned, {}, ownedBy(owner))], {})
+
+  expect(actions).toEqual({ [kind]: 'create', [owned]: 'create' })
+})
+
 test('a one-time action is not overwritten, and only its data is restored', () => {
   const restore = (from: string) => of('example.com/v1', 'Restore', { spec: { from } })
   const past = [

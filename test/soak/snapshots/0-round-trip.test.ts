@@ -148,7 +148,16 @@ const samples = {
   CSIStorageCapacity: [{ storageClassName: 'fast', capacity: '1Ei', nodeTopology: {} }],
   ResourceClaim: [{ spec: devices }],
   ResourceClaimTemplate: [{ spec: { metadata: meta('gpu'), spec: devices } }],
-  LimitRange: [{ spec: { limits: [{ type: 'Container', default: { 'ephemeral-storage': '1Mi' } }] } }],
+  LimitRange: [
+    {
+      spec: {
+        limits: [
+          { type: 'Container', default: { 'ephemeral-storage': '1Mi' } },
+          { type: 'PersistentVolumeClaim', max: { storage: '1Mi' } },
+        ],
+      },
+    },
+  ],
   ResourceQuota: [{ spec: { hard: { secrets: '0', 'services.nodeports': '0' } } }],
 }
 

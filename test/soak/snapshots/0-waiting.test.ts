@@ -110,12 +110,16 @@ async function install(namespace: string, replicas: number): Promise<void> {
 
 test('one run waits for the deletion and the pods, and rebinds even a PVC that is newer than the backup', async () => {
   await install('one', 2)
+  const spec = { limits: [{ type: 'PersistentVolumeClaim', max: { storage: '1Mi' } }] }
+  const copy = await backUp('one')
+  await live.api.create(`${core('one')}/limitranges`, { metadata: { name: 'small' }, spec })
   const restore = await backUp('one')
-  expect(await restore('--yes', '--as=copy')).toMatchObject({
+  await live.kubectl('-n one delete limitrange/small')
+  expect(await copy('--yes', '--as=copy')).toMatchObject({
     ...success,
     'statefulset.apps/db': { readiness: { ready: 0, required: 0 } },
   })
-  expect(await restore('--yes', '--as=empty', '--empty-volumes')).toMatchObject({
+  expect(await copy('--yes', '--as=empty', '--empty-volumes')).toMatchObject({
     ...success,
     'statefulset.apps/db': { readiness: { ready: 2 } },
   })
@@ -132,6 +136,7 @@ test('one run waits for the deletion and the pods, and rebinds even a PVC that i
     'statefulset.apps/db': { readiness: { ready: 2, required: 2 } },
   })
   expect(await boundIn('one')).toEqual(before)
+  expect(await list(`${core('one')}/limitranges`)).toMatchObject([{ spec }])
   const { uid } = (await live.api.get('/apis/apps/v1/namespaces/one/statefulsets/db')).metadata
   expect(
     (await live.api.get(`${core('one')}/persistentvolumeclaims/data-db-1`)).metadata.ownerReferences,
@@ -167,6 +172,24 @@ test('after GitOps has recreated the namespace, the old volumes return and the n
       spec: { persistentVolumeReclaimPolicy: 'Retain' },
       status: { phase: 'Released' },
     })
+})
+
+test('a rerun completes a replacement that was killed while a scheduled pod held the PVC', async () => {
+  await install('killed', 1)
+  const [old, restore] = [await boundIn('killed'), await backUp('killed')]
+  await live.kubectl('delete namespace killed')
+  await install('killed', 1)
+  const pod = `${core('killed')}/pods/db-0`
+  await live.api.create(`${pod}/binding`, { metadata: { name: 'db-0' }, target: { name: 'node' } })
+  await live.api.patch(`${volumes}/${old[0]}`, { spec: { claimRef: { uid: null } } })
+  await live.api.delete(`${core('killed')}/persistentvolumeclaims/data-db-0`)
+
+  const running = restore('--yes', `--volumes=${old}`)
+  await live.kubectl('-n killed wait pod/db-0 --for=jsonpath={.metadata.deletionTimestamp} --timeout=90s')
+  await live.kubectl('-n killed delete pod/db-0 --force --wait=false')
+
+  expect(await running).toMatchObject(success)
+  expect(await boundIn('killed')).toEqual(old)
 })
 
 test('workloads that cannot start fail early with their own reason, unless they were broken in the backup', async () => {
