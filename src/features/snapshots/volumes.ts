@@ -24,7 +24,12 @@ export async function readVolumes(
       if (names.has(one.metadata.name) || claimRefOf(one).namespace === namespace)
         volumes.set(one.metadata.name, one)
     })
-    .catch(names.size === 0 ? ignoreKubeReason('Forbidden') : undefined)
+    .catch(ignoreKubeReason('Forbidden'))
+  // A role may be allowed to get PVs, but not to list them.
+  for (const name of [...names].filter((one) => !volumes.has(one))) {
+    const volume = await api.tryGet<AnyObject>(`${volumesPath}/${name}`)
+    if (volume) volumes.set(name, volume)
+  }
   return volumes
 }
 

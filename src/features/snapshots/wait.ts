@@ -1,5 +1,6 @@
 import { messageOf } from '../../base/errors.ts'
 import { mapLimit } from '../../base/pool.ts'
+import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
 import { applyRestore, isTransient } from './apply.ts'
 import { type AnyObject, isClaim, nameOf } from './objects.ts'
 import { maxConcurrentRequests } from './read-namespace.ts'
@@ -68,10 +69,10 @@ async function observe(
   pastPods: readonly AnyObject[],
 ): Promise<Map<Step, Verdict>> {
   if (steps.length === 0) return new Map()
-  const [pods, claims, events] = await Promise.all([
+  const [pods, claims, events = []] = await Promise.all([
     listCore(target, 'Pod'),
     listCore(target, 'PersistentVolumeClaim'),
-    listCore<KubeEvent>(target, 'Event'),
+    listCore<KubeEvent>(target, 'Event').catch(ignoreKubeReason('Forbidden')),
   ])
   const listed = new Map([...pods, ...claims].map((one) => [nameOf(one), one]))
   const verdicts = await mapLimit(steps, maxConcurrentRequests, async (step) => {
