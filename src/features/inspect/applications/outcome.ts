@@ -1,0 +1,46 @@
+/** What the loss of each node and zone does to the workloads. It never changes the cluster's verdicts. */
+export interface Applications {
+  /** The number of workloads that were checked. */
+  total: number
+  /** Those that do not survive every loss: exposed ones first, accepted ones last. */
+  atRisk: Application[]
+  /** What could not be read, such as `PersistentVolumes`. */
+  unseen: string[]
+}
+
+export interface Application {
+  /** `NAMESPACE/NAME`. */
+  name: string
+  /** `Deployment`, `StatefulSet`, `Pod`, or the kind of any other controller. */
+  kind: string
+  /** Such as `Ingress shop/web` or `LoadBalancer edge/ingress`. */
+  exposedBy: string[]
+  /** No replica is ready now. It then has no outages. */
+  down: boolean
+  /** An annotation accepts all of its outages. */
+  accepted: boolean
+  /** One sentence about its worst outage. */
+  title: string
+  evidence: string[]
+  remedy: string
+  /** Shell commands that apply the remedy. */
+  commands: string[]
+  outages: Outage[]
+}
+
+/** `probably`: if an autoscaler adds a node. `after-fencing`: once the lost node is deleted or marked out of service. */
+export type ComesBack = 'yes' | 'probably' | 'unknown' | 'after-fencing' | 'no'
+
+export interface Outage {
+  loss: 'node' | 'zone'
+  /** The name of the node or zone. */
+  name: string
+  /** The ready replicas that remain: none, or fewer than its PodDisruptionBudget requires. */
+  remaining: number
+  comesBack: ComesBack
+  /** Until the replacement is scheduled and its volumes can attach. Only with `yes` and `probably`. */
+  seconds?: number
+  /** Such as `back in about 6 minutes` or `cannot start elsewhere: its volume is in that zone`. */
+  outlook: string
+  accepted: boolean
+}
