@@ -27,7 +27,7 @@ export const namesOf = (sources: readonly Source[]): string =>
     : sources.map(({ file }) => file).join(', ')
 
 /** PowerShell's `>` writes UTF-16. Without a byte order mark, the zeros of the first characters show the encoding. */
-function wideEncodingOf(bytes: Uint8Array): 'utf-16le' | 'utf-16be' | 'utf-32' | undefined {
+export function wideEncodingOf(bytes: Uint8Array): 'utf-16le' | 'utf-16be' | 'utf-32' | undefined {
   const start = Buffer.from(bytes.subarray(0, 4)).toString('hex')
   if (/^(fffe0000|0000feff|..000000|000000..)/.test(start)) return 'utf-32'
   if (/^(fffe|..00)/.test(start)) return 'utf-16le'

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { chown, writeFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import { Option } from 'commander'
 import { InvalidInputError, messageOf } from '../../base/errors.ts'
 import type { CliCommand } from '../command.ts'
 import { type Cli, type CommonOptions, givenTwice } from '../context.ts'
@@ -10,6 +11,8 @@ import { isTable, printResult } from '../print.ts'
 interface InspectOptions extends CommonOptions {
   kubeconfig?: string
   context?: string
+  from?: string
+  assumeComplete?: boolean
   exec?: boolean
   assumeHa?: string
   zones: boolean
@@ -25,6 +28,7 @@ context holdfast-NAME. The exit code is 3 for a single point of failure, and 5 f
 Examples:
   holdfast inspect
   holdfast inspect --context prod --exec --html prod.html
+  holdfast inspect --from dump.json
   holdfast inspect --print-role | kubectl apply -f -`
 
 export function registerInspect(program: CliCommand, cli: Cli): void {
@@ -32,6 +36,14 @@ export function registerInspect(program: CliCommand, cli: Cli): void {
     .subcommand('inspect', 'Find single points of failure in any Kubernetes cluster.', examples)
     .option('--kubeconfig <file>', 'the kubeconfig (default: KUBECONFIG, or ~/.kube/config)')
     .option('--context <name>', 'kubeconfig context (default: the current one)')
+    .addOption(
+      new Option('--from <path>', 'read a dump or a support bundle instead of the cluster').conflicts([
+        'kubeconfig',
+        'context',
+        'exec',
+      ]),
+    )
+    .option('--assume-complete', 'with --from: what the dump lacks does not exist')
     .option('--exec', 'also query the etcd pod for its members, and kubelets for their endpoint')
     .addOption(listOption('--assume-ha <hosts>', 'load balancers that you know to be highly available'))
     .option('--no-zones', 'do not simulate zone outages')
@@ -62,14 +74,24 @@ async function inspect(cli: Cli, options: InspectOptions): Promise<void> {
   ])
   const own = options.name === undefined ? undefined : kubeconfigEntryName(options.name)
   if (own && options.context && own !== options.context) throw givenTwice('contexts', own, options.context)
-  const inspection = await inspectCluster({
-    files: userKubeconfigs(cli.io, options.kubeconfig),
-    context: options.context ?? own,
+  if (options.from === '' || (options.assumeComplete && !options.from))
+    throw new InvalidInputError('No dump was given', [], 'Specify a file or directory with --from.')
+  const common = {
     exec: !!options.exec,
     assumed: options.assumeHa?.split(',').filter(Boolean) ?? [],
     withZones: options.zones,
-    env,
-  })
+  }
+  const inspection = options.from
+    ? await (await import('../../features/inspect/dump/inspect-dump.ts')).inspectDump(
+        resolve(cwd, options.from === '-' ? '/dev/stdin' : options.from),
+        { ...common, isComplete: !!options.assumeComplete },
+      )
+    : await inspectCluster({
+        ...common,
+        files: userKubeconfigs(cli.io, options.kubeconfig),
+        context: options.context ?? own,
+        env,
+      })
   if (options.html !== undefined) {
     const { inspectionPage } = await import('../../features/inspect/page.ts')
     await writePage(cli, resolve(cwd, options.html), inspectionPage(inspection))

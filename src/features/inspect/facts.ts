@@ -37,6 +37,8 @@ export interface Facts {
   /** The addresses of API hostnames, as resolved on this workstation. */
   resolved: Map<string, string[]>
   gaps: Gap[]
+  /** Set if the facts come from a dump: the command that makes a complete one. */
+  dumpCommand?: string
 }
 
 export interface NodeFacts {

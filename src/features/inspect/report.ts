@@ -2,6 +2,7 @@ import { timestamp } from '../../base/time-limit.ts'
 import { clientDependencies } from './api-clients.ts'
 import { controlPlaneDependencies, instancesOf } from './control-plane.ts'
 import { driftFindings } from './drift.ts'
+import { dumpGapText, dumpNote } from './dump/findings.ts'
 import { etcdDependencies, etcdFindings, membershipOf } from './etcd.ts'
 import type { Facts } from './facts.ts'
 import { type Dependency, type Finding, finding, someOf, type UnverifiedDependency } from './finding.ts'
@@ -82,6 +83,7 @@ export function inspectionOf(
     ...driftFindings(facts, layout),
     ...riskFindings(facts, layout, nowMs),
     ...notes(known),
+    ...(facts.dumpCommand ? [dumpNote(nowMs)] : []),
   ]
   return {
     cluster,
@@ -117,6 +119,7 @@ function gapDependencies({ facts, layout }: InspectionContext): UnverifiedDepend
       remedy: isForbidden
         ? 'Bind the ClusterRole from `holdfast inspect --print-role`. With --exec, it includes additional permissions.'
         : 'Rerun the command. If the error persists, check `kubectl get --raw "/readyz?verbose"`.',
+      ...(facts.dumpCommand && dumpGapText(gaps, facts.dumpCommand)),
       suspects: gaps.some(({ hidesLosses }) => hidesLosses) ? layout.all : [],
     }),
   )

@@ -1,0 +1,208 @@
+import { deflateRawSync, inflateRawSync } from 'node:zlib'
+import { z } from 'zod'
+import { InvalidInputError } from '../../../base/errors.ts'
+import { inspectorRole } from '../role.ts'
+import type { DocumentHandler } from './documents.ts'
+
+/** The objects of a dump that an inspection may ask for. */
+export interface Dump {
+  /** By plural name. */
+  resources: Map<string, Resource>
+  /** Why a file could not be read in full, by its name. */
+  damage: Map<string, string>
+  /** The newest timestamp, which stands for the time of the dump. */
+  atMs: number
+  bytes: number
+  /** The UID of the `kubernetes` Service. */
+  clusterId?: string | undefined
+}
+
+interface Resource {
+  /** Compressed, by `NAMESPACE/NAME`. */
+  objects: Map<string, string>
+  /** The namespaces that were dumped, and whether as a list. Cluster-scoped objects are in ''. */
+  namespaces: Map<string, boolean>
+}
+
+/** Stands for a list that was made with `--all-namespaces`. */
+export const allNamespaces = '*'
+const maxBytes = 100e6
+const bytesPerEntry = 300
+
+const { rules } = inspectorRole({ exec: false }) as {
+  rules: { apiGroups?: string[]; resources?: string[] }[]
+}
+/** The API group of each resource that is kept. */
+const groups = new Map([
+  ['namespaces', ''],
+  ...rules.flatMap(({ apiGroups = [], resources = [] }) =>
+    resources.map((one) => [one, apiGroups[0]] as const),
+  ),
+])
+
+export const dumpCommand = `kubectl get ${[...groups.keys()].join()} -A -o json --show-managed-fields > dump.json`
+
+export const emptyDump = (): Dump => ({ resources: new Map(), damage: new Map(), atMs: 0, bytes: 0 })
+
+export const unpack = <T>(packed: string): T =>
+  JSON.parse(inflateRawSync(Buffer.from(packed, 'latin1')).toString())
+
+const pluralOf = (kind: string): string =>
+  kind
+    .toLowerCase()
+    .replace(/ss$/, 'sse')
+    .replace(/([^aeiou])y$/, '$1ie')
+    .replace(/s?$/, 's')
+
+/** Undefined if it is not needed. Custom resources reuse kinds such as Node and Service. */
+function resourceOf(kind: string, apiVersion: unknown): string | undefined {
+  const resource = pluralOf(kind)
+  const group = typeof apiVersion === 'string' && apiVersion ? apiVersion.replace(/\/?[^/]*$/, '') : undefined
+  return groups.has(resource) && (group === undefined || group === groups.get(resource))
+    ? resource
+    : undefined
+}
+
+const fieldsOf = (value: unknown): Record<string, unknown> => Object(value)
+
+/** The items of a typed list have no kind, and some tools save them without the list. */
+function kindOf({ kind, spec, status, involvedObject }: Record<string, unknown>): string | undefined {
+  if (kind) return String(kind)
+  if (involvedObject) return 'Event'
+  if (fieldsOf(status)['nodeInfo']) return 'Node'
+  return fieldsOf(spec)['containers'] ? 'Pod' : undefined
+}
+
+const strings = z.record(z.string(), z.string()).optional()
+const anyObject = z.object({
+  metadata: z.object({
+    name: z.string(),
+    namespace: z.string().default(''),
+    uid: z.string().optional(),
+    labels: strings,
+  }),
+})
+/** Without its status, an object is a manifest or was cut short, and would seem to be down. */
+const shapes: Record<string, z.ZodType<z.infer<typeof anyObject>>> = {
+  nodes: anyObject.extend({
+    status: z.object({ nodeInfo: z.object({ kubeletVersion: z.string() }).optional() }),
+  }),
+  pods: anyObject.extend({ spec: z.object({ containers: z.array(z.object({})) }), status: z.object({}) }),
+}
+
+const timestamps =
+  /"(?:creationTimestamp|lastHeartbeatTime|lastTransitionTime|renewTime|startedAt)":"([^"]+)"/g
+
+interface Entry {
+  /** Undefined until the kind of its list is known. */
+  resource: string | undefined
+  namespace: string
+  name: string
+  uid: string | undefined
+  packed: string
+}
+
+/** Undefined if the object is malformed. */
+function entryOf(
+  dump: Dump,
+  object: Record<string, unknown>,
+  resource: string | undefined,
+): Entry | undefined {
+  const metadata = (shapes[resource ?? ''] ?? anyObject).safeParse(object).data?.metadata
+  if (!metadata) return undefined
+  if (!object['data']) fieldsOf(object['metadata'])['managedFields'] = undefined
+  const text = JSON.stringify(object)
+  for (const [, time = ''] of text.matchAll(timestamps))
+    dump.atMs = Math.max(dump.atMs, Date.parse(time) || 0)
+  const packed = deflateRawSync(text, { level: 1, chunkSize: 2048 }).toString('latin1')
+  dump.bytes += packed.length + bytesPerEntry
+  if (dump.bytes > maxBytes)
+    throw new InvalidInputError(
+      `The dump is too large: its objects exceed ${maxBytes / 1e6} MB even when compressed`,
+      [],
+      'Dump the ConfigMaps of kube-system and kube-public only, or inspect the cluster with a kubeconfig.',
+    )
+  // Strings from the YAML parser are slices, which would keep the whole file in memory.
+  const { namespace, name, uid } = structuredClone(metadata)
+  return { resource, namespace, name, uid, packed }
+}
+
+function resourceIn({ resources }: Dump, name: string): Resource {
+  const resource = resources.get(name) ?? { objects: new Map(), namespaces: new Map() }
+  resources.set(name, resource)
+  return resource
+}
+
+function store(dump: Dump, entries: readonly Entry[], isList: boolean): void {
+  const spansNamespaces = new Set(entries.map(({ namespace }) => namespace).filter(Boolean)).size > 1
+  for (const { resource, namespace, name, uid, packed } of entries) {
+    if (!resource) continue
+    if (`${resource}/${namespace}/${name}` === 'services/default/kubernetes' && uid) {
+      dump.clusterId ??= uid
+      if (dump.clusterId !== uid)
+        throw new InvalidInputError(
+          'The dump has objects of several clusters',
+          [],
+          "Pass one cluster's dump to --from.",
+        )
+    }
+    const { objects, namespaces } = resourceIn(dump, resource)
+    objects.set(`${namespace}/${name}`, packed)
+    namespaces.set(namespace, isList || !!namespaces.get(namespace))
+    if (spansNamespaces) namespaces.set(allNamespaces, true)
+  }
+}
+
+/** Adds a file's documents to the dump. Part of a list would understate redundancy, so it is discarded. */
+export function fileHandler(dump: Dump, file: string, onDamage: (reason: string) => void): DocumentHandler {
+  let entries: Entry[] = []
+  const incomplete = new Set<string | undefined>()
+  /** An empty list does not name its namespace, but the objects before it or the file's path do. */
+  let current = file
+    .replace(/\.\w+$/, '')
+    .split('/')
+    .slice(-3)
+
+  function item(value: unknown): void {
+    const object = fieldsOf(value)
+    const kind = kindOf(object)
+    const resource = kind && resourceOf(kind, object['apiVersion'])
+    if (kind ? !resource : !object['metadata']) return
+    const entry = entryOf(dump, object, resource)
+    if (entry?.namespace) current = [entry.namespace]
+    if (entry) entries.push(entry)
+    else incomplete.add(resource)
+    if (!entry && kind) onDamage(`it has an incomplete or invalid ${kind}`)
+  }
+  function finish(isList: boolean, ofList?: string): void {
+    const whole = entries.filter(({ resource }) => !incomplete.has(resource))
+    store(
+      dump,
+      whole.map((entry) => ({ ...entry, resource: entry.resource ?? ofList })),
+      isList,
+    )
+    entries = []
+    incomplete.clear()
+  }
+  function fail(reason: string): void {
+    incomplete.add(entries.at(-1)?.resource)
+    finish(true)
+    onDamage(reason)
+  }
+  return {
+    wants: (kind) => groups.has(pluralOf(kind)),
+    item,
+    fail,
+    end(rest) {
+      const { kind, apiVersion, items, metadata } = fieldsOf(rest)
+      const isList = Array.isArray(rest) || items !== undefined
+      for (const one of isList ? [items ?? []].flat() : [rest]) item(one)
+      if (fieldsOf(metadata)['continue'] && entries.length > 0)
+        return fail('it has only the first page of a list')
+      const ofList = isList ? resourceOf(String(kind).replace(/List$/, ''), apiVersion) : undefined
+      if (ofList && entries.length + incomplete.size === 0)
+        for (const namespace of current) resourceIn(dump, ofList).namespaces.set(namespace, true)
+      finish(isList, ofList)
+    },
+  }
+}

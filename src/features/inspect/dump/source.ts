@@ -1,0 +1,124 @@
+import type { KubeObject } from '../../../kube/api/api.ts'
+import { matches } from '../../../kube/api/label-selector.ts'
+import type { Node, Pod } from '../../../kube/api/objects.ts'
+import type { Gap } from '../facts.ts'
+import { someOf } from '../finding.ts'
+import type { Source } from '../source.ts'
+import { allNamespaces, type Dump, unpack } from './contents.ts'
+
+const apiPath = /^\/(?:api|apis\/[^/]+)\/[^/]+(?:\/namespaces\/([^/]+))?\/([^/]+)(?:\/([^/]+))?$/
+const missing = 'not in the dump'
+
+/**
+ * Answers an inspection's requests from a dump. A request fails unless the dump shows what the API would have said.
+ * @param isComplete whatever the dump lacks did not exist
+ */
+export function dumpSource(dump: Dump, isComplete: boolean): Source & { gaps(): Gap[] } {
+  const isWhole = isComplete && dump.damage.size === 0
+  /** The resources that were listed for the whole cluster. */
+  const listed = new Set<string>()
+  const podNodes = new Set<string>()
+
+  function locate(path: string) {
+    const [pathname = '', query] = path.split('?')
+    const [, namespace, resource = '', name] = apiPath.exec(pathname) ?? []
+    const { objects = new Map<string, string>(), namespaces } = dump.resources.get(resource) ?? {}
+    const isListed = isWhole || namespaces?.has(allNamespaces) || namespaces?.get(namespace ?? '')
+    return { resource, namespace, name, objects, namespaces, isListed, query: new URLSearchParams(query) }
+  }
+  return {
+    version: versionOf(dump),
+    pems: {},
+    async each<T>(path: string, onObject: (object: T) => void) {
+      const { resource, namespace, objects, namespaces, isListed, query } = locate(path)
+      if (!isListed && !(namespace ? namespaces?.has(namespace) : namespaces)) throw new Error(missing)
+      if (!namespace) listed.add(resource)
+      const matchExpressions = (query.get('labelSelector')?.split(',') ?? []).map((term) => {
+        const [key = '', ...values] = term.split('=')
+        return { key, operator: values.length > 0 ? 'In' : 'Exists', values }
+      })
+      // The API sorts its lists, too.
+      for (const key of [...objects.keys()]
+        .filter((one) => !namespace || one.startsWith(`${namespace}/`))
+        .sort()) {
+        const object = unpack<KubeObject & Pod>(objects.get(key) ?? '')
+        if (resource === 'pods' && object.status?.phase === 'Running')
+          podNodes.add(object.spec?.nodeName ?? '')
+        if (matches({ matchExpressions }, object)) onObject(object as T)
+        // zlib frees its memory only between ticks.
+        await new Promise((resume) => process.nextTick(resume))
+      }
+      return ''
+    },
+    async tryGet<T>(path: string) {
+      const { namespace = '', name, objects, isListed } = locate(path)
+      const packed = objects.get(`${namespace}/${name}`)
+      if (!packed && !isListed) throw new Error(missing)
+      return packed ? unpack<T>(packed) : undefined
+    },
+    metrics: async () => [],
+    exec: () => Promise.reject(new Error(missing)),
+    resolve: async () => [],
+    close() {},
+    gaps: () => [
+      ...damageGaps(dump),
+      ...(isWhole ? [] : [...nodeGaps(dump, podNodes), ...namespaceGaps(dump, listed)]),
+    ],
+  }
+}
+
+const gap = (what: string, reason: string, hidesLosses = true): Gap => ({
+  what,
+  reason,
+  isForbidden: false,
+  hidesLosses,
+})
+
+const damageGaps = ({ damage }: Dump): Gap[] =>
+  [...damage.values()].slice(0, 1).map((reason) => gap(`part of ${someOf([...damage.keys()])}`, reason))
+
+function nodeGaps({ resources }: Dump, podNodes: ReadonlySet<string>): Gap[] {
+  const absent = [...podNodes].filter((name) => name && !resources.get('nodes')?.objects.has(`/${name}`))
+  return absent.length > 0 ? [gap('some Nodes', `pods also run on ${someOf(absent)}`)] : []
+}
+
+/** By default, `kubectl cluster-info dump` has only kube-system and the current namespace. */
+function namespaceGaps({ resources }: Dump, listed: ReadonlySet<string>): Gap[] {
+  const keysOf = (resource: string) => [...(resources.get(resource)?.objects.keys() ?? [])]
+  const named = keysOf('namespaces').map((key) => key.slice(1))
+  const used = [...resources.keys()].flatMap(keysOf).flatMap((key) => key.split('/')[0] || [])
+  const known = [...new Set([...named, ...used, 'default', 'kube-system'])].sort()
+  return [...listed].sort().flatMap((resource) => {
+    const dumped = resources.get(resource)?.namespaces
+    // An empty list of a cluster-scoped resource is in no namespace.
+    if (!dumped || dumped.has(allNamespaces) || !known.some((one) => dumped.has(one))) return []
+    const absent = known.filter((one) => !dumped.has(one))
+    // kube-node-lease has no workloads, so it is only dumped along with all other namespaces.
+    const knowsAll = resources.get('namespaces')?.namespaces.get('') || dumped.has('kube-node-lease')
+    if (knowsAll && absent.length === 0) return []
+    const where = knowsAll
+      ? `none from ${someOf(absent)}`
+      : `only those of ${someOf(known.filter((one) => dumped.has(one)))}`
+    return [gap(`the ${resource} of other namespaces`, `it has ${where}`, resource === 'pods')]
+  })
+}
+
+/** The apiserver's image tag or, failing that, the newest kubelet's version. */
+function versionOf({ resources }: Dump): string {
+  const objects = <T>(resource: string, start: string) =>
+    [...(resources.get(resource)?.objects ?? [])]
+      .values()
+      .filter(([key]) => key.startsWith(start))
+      .map(([, one]) => unpack<T>(one))
+  const newest = (versions: Iterable<string | undefined>) =>
+    [...versions]
+      .flatMap((one) => one || [])
+      .sort(new Intl.Collator('en', { numeric: true }).compare)
+      .at(-1)
+  const tagOf = ({ spec }: Pod) => /apiserver:(v1\.\d+\.\d+)(@|$)/.exec(spec?.containers[0]?.image ?? '')?.[1]
+  return (
+    newest(objects<Pod>('pods', 'kube-system/kube-apiserver-').map(tagOf)) ??
+    newest(objects<Node>('nodes', '').map(({ status }) => status?.nodeInfo?.kubeletVersion)) ??
+    'unknown'
+  )
+}
