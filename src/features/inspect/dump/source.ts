@@ -1,10 +1,17 @@
 import type { KubeObject } from '../../../kube/api/api.ts'
+import { collect } from '../../../kube/api/collect.ts'
 import { matches } from '../../../kube/api/label-selector.ts'
-import type { Node, Pod } from '../../../kube/api/objects.ts'
+import { isReady, type Node, type Pod, type Service } from '../../../kube/api/objects.ts'
+import { hasEnded } from '../../../kube/kubeadm/pod-clients.ts'
 import type { Gap } from '../facts.ts'
 import { someOf } from '../finding.ts'
 import type { Source } from '../source.ts'
 import { allNamespaces, type Dump, unpack } from './contents.ts'
+
+interface DumpSource extends Source {
+  /** What the lists that were served so far may have left out. */
+  gaps(): Gap[]
+}
 
 const apiPath = /^\/(?:api|apis\/[^/]+)\/[^/]+(?:\/namespaces\/([^/]+))?\/([^/]+)(?:\/([^/]+))?$/
 const missing = 'not in the dump'
@@ -13,7 +20,7 @@ const missing = 'not in the dump'
  * Answers an inspection's requests from a dump. A request fails unless the dump shows what the API would have said.
  * @param isComplete whatever the dump lacks did not exist
  */
-export function dumpSource(dump: Dump, isComplete: boolean): Source & { gaps(): Gap[] } {
+export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
   const isWhole = isComplete && dump.damage.size === 0
   /** The resources that were listed for the whole cluster. */
   const listed = new Set<string>()
@@ -26,11 +33,28 @@ export function dumpSource(dump: Dump, isComplete: boolean): Source & { gaps(): 
     const isListed = isWhole || namespaces?.has(allNamespaces) || namespaces?.get(namespace ?? '')
     return { resource, namespace, name, objects, namespaces, isListed, query: new URLSearchParams(query) }
   }
-  return {
+  /** Many dumps have no EndpointSlices, but a Service's selector leads to the same pods. */
+  async function sliceOf(namespace: string, name: string): Promise<object> {
+    const path = `/api/v1/namespaces/${namespace}`
+    const matchLabels = (await source.tryGet<Service>(`${path}/services/${name}`))?.spec?.selector
+    if (!matchLabels) throw new Error(missing)
+    const endpoints = await collect(source, `${path}/pods`, (pod: KubeObject & Pod) =>
+      matches({ matchLabels }, pod) && isReady(pod) && !hasEnded(pod)
+        ? [{ nodeName: pod.spec?.nodeName, addresses: [] }]
+        : [],
+    )
+    return { endpoints }
+  }
+  const source: DumpSource = {
     version: versionOf(dump),
     pems: {},
     async each<T>(path: string, onObject: (object: T) => void) {
       const { resource, namespace, objects, namespaces, isListed, query } = locate(path)
+      const service = query.get('labelSelector')?.split('kubernetes.io/service-name=')[1]
+      if (service && namespace && !namespaces) {
+        onObject((await sliceOf(namespace, service)) as T)
+        return ''
+      }
       if (!isListed && !(namespace ? namespaces?.has(namespace) : namespaces)) throw new Error(missing)
       if (!namespace) listed.add(resource)
       const matchExpressions = (query.get('labelSelector')?.split(',') ?? []).map((term) => {
@@ -51,9 +75,9 @@ export function dumpSource(dump: Dump, isComplete: boolean): Source & { gaps(): 
       return ''
     },
     async tryGet<T>(path: string) {
-      const { namespace = '', name, objects, isListed } = locate(path)
+      const { resource, namespace = '', name, objects, isListed } = locate(path)
       const packed = objects.get(`${namespace}/${name}`)
-      if (!packed && !isListed) throw new Error(missing)
+      if (!packed && !isListed) throw new Error(`the ${resource} of ${namespace} are ${missing}`)
       return packed ? unpack<T>(packed) : undefined
     },
     metrics: async () => [],
@@ -65,6 +89,7 @@ export function dumpSource(dump: Dump, isComplete: boolean): Source & { gaps(): 
       ...(isWhole ? [] : [...nodeGaps(dump, podNodes), ...namespaceGaps(dump, listed)]),
     ],
   }
+  return source
 }
 
 const gap = (what: string, reason: string, hidesLosses = true): Gap => ({
