@@ -38,7 +38,7 @@ export interface Outage {
   /** The ready replicas that remain: none, or fewer than its PodDisruptionBudget requires. */
   remaining: number
   comesBack: ComesBack
-  /** Until the replacement is scheduled and its volumes can attach. Only with `yes` and `probably`. */
+  /** Until the replacement is created. Only with `yes` and `probably`. */
   seconds?: number
   /** Such as `back in about 6 minutes` or `cannot start elsewhere: its volume is in that zone`. */
   outlook: string

@@ -1,0 +1,184 @@
+import { InvalidInputError } from '../../../base/errors.ts'
+import { counted, orList } from '../../../spec/nearest.ts'
+import type { Facts } from '../facts.ts'
+import { type Finding, someOf } from '../finding.ts'
+import type { Layout } from '../layout.ts'
+import type { Application, Applications, Outage } from './outcome.ts'
+import { type ApplicationFacts, zoneLabel } from './read.ts'
+import { noWorkerLeft, type Recovery, recoveryFrom, severityOf } from './recovery.ts'
+import { remedyFor, remedyWhileDown } from './remedy.ts'
+import { cached, type Replica } from './replica.ts'
+import { indexBy, type Snapshot, snapshotOf } from './snapshot.ts'
+import { type Workload, workloadsOf } from './workloads.ts'
+
+export interface ApplicationOptions {
+  read: ApplicationFacts
+  /** Empty for all. Pods in other namespaces still compete for resources. */
+  namespaces: readonly string[]
+}
+
+interface Simulated {
+  facts: Facts
+  layout: Layout
+  zones: readonly string[]
+  /** The simulation's findings, before any are merged. */
+  findings: readonly Finding[]
+}
+
+type Predicted = Outage & Recovery
+
+/**
+ * Pure.
+ * @throws InvalidInputError for a namespace that does not exist
+ */
+export function applicationsOf({ read, namespaces }: ApplicationOptions, cluster: Simulated): Applications {
+  const { unseen } = read
+  if (
+    read.nodes.length === 0 ||
+    unseen.includes('Nodes') ||
+    (unseen.includes('pods') && read.pods.length === 0)
+  )
+    return { total: 0, atRisk: [], unseen }
+  const missing = namespaces.filter(
+    (name) => !read.namespaces.has(name) && !read.pods.some(({ namespace }) => namespace === name),
+  )
+  if (missing.length > 0)
+    throw new InvalidInputError(
+      `Found nothing in namespace ${orList(missing)}`,
+      [],
+      'Check --namespace against `kubectl get namespaces`.',
+    )
+  const snapshot = snapshotOf(read)
+  const workloads = workloadsOf(snapshot, cluster.facts).filter(
+    ({ namespace }) => namespaces.length === 0 || namespaces.includes(namespace),
+  )
+  const outages = outagesOf(workloads, snapshot, cluster)
+  const zones = new Set(
+    snapshot.nodes
+      .filter(({ isReady, taints }) => isReady && taints.length === 0)
+      .map(({ labels }) => labels[zoneLabel]),
+  )
+  const spreadOver = cluster.zones.length > 1 && zones.size > 1 && !zones.has(undefined) ? zones.size : 0
+  const atRisk = workloads
+    .filter((one) => one.ready.length === 0 || outages.has(one))
+    .map((one) => describe(one, outages.get(one) ?? [], snapshot, spreadOver))
+  return { total: workloads.length, atRisk: atRisk.sort(byUrgency), unseen }
+}
+
+const urgencyOf = ({ outages: [worst] }: Application): number => (worst ? rankOf(worst) : 100)
+const byUrgency = (one: Application, other: Application): number =>
+  Number(one.accepted) - Number(other.accepted) ||
+  other.exposedBy.length - one.exposedBy.length ||
+  urgencyOf(other) - urgencyOf(one) ||
+  (one.name < other.name ? -1 : 1)
+
+/** The loss of all workers says nothing about one workload, so any other outage ranks higher. */
+function rankOf(outage: Outage): number {
+  if (outage.accepted) return -2
+  return outage.outlook === noWorkerLeft.outlook ? -1 : severityOf(outage) + (outage.remaining === 0 ? 10 : 0)
+}
+
+function outagesOf(
+  workloads: readonly Workload[],
+  snapshot: Snapshot,
+  { facts, layout, zones, findings }: Simulated,
+): Map<Workload, Predicted[]> {
+  const byNode = indexBy(workloads, ({ ready }) => ready.map(({ node }) => node))
+  const losses = [
+    ...facts.nodes.map(({ name }) => ['node', name, [name]] as const),
+    ...zones.map(
+      (zone) =>
+        ['zone', zone, facts.nodes.filter((node) => node.zone === zone).map(({ name }) => name)] as const,
+    ),
+  ]
+  const outages = new Map<Workload, Predicted[]>()
+  for (const [kind, name, nodes] of losses) {
+    const lost = new Set<string>(nodes)
+    const isLost = ({ node }: Replica) => lost.has(node)
+    const failures = findings.filter((one) => one.severity === 'failure' && one[`${kind}s`].includes(name))
+    const recover = recoveryFrom(
+      { snapshot, kind, lost, isFenced: false },
+      { facts, isMaster: layout.isMaster, failures },
+    )
+    for (const workload of new Set(nodes.flatMap((node) => byNode.get(node) ?? []))) {
+      const pods = workload.ready.filter(isLost)
+      const remaining = workload.ready.length - pods.length
+      const missing = Math.max(
+        1 - remaining,
+        ...workload.budgets.map(({ desired, ready }) =>
+          ready.some(isLost) ? desired - ready.filter((one) => !isLost(one)).length : 0,
+        ),
+      )
+      if (missing <= 0) continue
+      const accepted = accepts(workload, kind, snapshot)
+      cached(outages, workload, (): Predicted[] => []).push({
+        loss: kind,
+        name,
+        remaining,
+        ...recover(pods, Math.min(missing, pods.length)),
+        accepted,
+      })
+    }
+  }
+  return outages
+}
+
+const annotationOf = (
+  { controller, pods, namespace }: Workload,
+  { namespaces }: Snapshot,
+): string | undefined =>
+  controller?.accepts ?? pods.find((pod) => pod.accepts)?.accepts ?? namespaces.get(namespace)?.accepts
+
+function accepts(workload: Workload, loss: Outage['loss'], snapshot: Snapshot): boolean {
+  const value = annotationOf(workload, snapshot)
+  return value === 'any' || (value === 'zone' && loss === 'zone')
+}
+
+function describe(workload: Workload, outages: Predicted[], snapshot: Snapshot, zones: number): Application {
+  const { kind, ready, exposedBy, budgets, pods } = workload
+  const name = `${workload.namespace}/${workload.name}`
+  const down = ready.length === 0
+  outages.sort((one, other) => rankOf(other) - rankOf(one))
+  const count = exposedBy.filter((one) => one.startsWith('Ingress ')).length
+  const ingresses = count > 0 ? `, and with it ${count} Ingress${count > 1 ? 'es' : ''}` : ''
+  const [worst, ...others] = Map.groupBy(
+    outages,
+    ({ remaining, outlook, accepted }) => `${remaining > 0} ${accepted} ${outlook}`,
+  ).values()
+  const nodes = someOf((down ? pods : ready).flatMap(({ node }) => node || []))
+  const annotation = annotationOf(workload, snapshot) ?? 'none'
+  return {
+    name,
+    kind,
+    exposedBy,
+    down,
+    accepted: down ? accepts(workload, 'node', snapshot) : outages.every(({ accepted }) => accepted),
+    title: `${name} ${worst ? sentenceOf(worst, ingresses) : `is down now${ingresses}`}`,
+    evidence: [
+      `${kind} with ${down ? counted(pods.length, 'unready pod') : counted(ready.length, 'ready pod')}${nodes && ` on ${nodes}`}`,
+      ...budgets.map((one) => `PodDisruptionBudget ${one.name} requires ${one.desired}`),
+      ...(exposedBy.length > 0 ? [`Exposed by ${someOf(exposedBy)}`] : []),
+      ...others
+        .filter((some) => some.some((one) => rankOf(one) >= 0))
+        .map((some) => `It also ${sentenceOf(some, '')}`),
+      ...(['any', 'zone', 'none'].includes(annotation)
+        ? []
+        : ['Its accept-outage annotation is ignored: the value must be any, zone or none']),
+    ],
+    ...(down ? remedyWhileDown(workload, snapshot) : remedyFor(workload, outages, snapshot, zones)),
+    outages: outages.map(({ cause: _, ...outage }) => outage),
+  }
+}
+
+/** Describes outages with the same outlook. A zone is named only if no single node has that effect. */
+function sentenceOf(outages: readonly Outage[], ingresses: string): string {
+  const { loss, remaining, comesBack, outlook } = outages[0] as Outage
+  const where = `${loss === 'zone' ? 'zone ' : ''}${someOf(
+    outages.filter((one) => one.loss === loss).map(({ name }) => name),
+    orList,
+  )}`
+  const isStuck = comesBack === 'no' || comesBack === 'after-fencing'
+  if (remaining > 0)
+    return `falls below its disruption budget with ${where}; ${isStuck ? 'a replica ' : ''}${outlook}`
+  return `stops with ${where}${ingresses}${isStuck ? (ingresses ? '; it' : ', and') : ';'} ${outlook}`
+}

@@ -1,0 +1,49 @@
+import type { Taint } from '../../../kube/api/objects.ts'
+import { tolerates } from '../../../kube/drain/pods.ts'
+import { type Facts, flagOf } from '../facts.ts'
+import { zoneLabel } from './read.ts'
+import type { Replica } from './replica.ts'
+import type { NodeInfo } from './snapshot.ts'
+
+/* When pods leave an unreachable node. Source: pkg/controller/nodelifecycle and tainteviction in Kubernetes 1.37. */
+
+export const unreachable = (effect: Taint['effect']): Taint => ({
+  key: 'node.kubernetes.io/unreachable',
+  effect,
+})
+const defaultTolerationSeconds = 300
+
+/** The first matching toleration decides. Infinity if the pod is never evicted. */
+export function tolerationSeconds({ rules }: Replica): number {
+  const first = rules.tolerations.find((one) => tolerates([one], unreachable('NoExecute')))
+  return first ? Math.max(0, first.tolerationSeconds ?? Infinity) : defaultTolerationSeconds
+}
+
+const secondsPer: Record<string, number> = { ms: 0.001, s: 1, m: 60, h: 3600 }
+
+/** Until the last lost node is tainted. Infinity if the controller suspends evictions. */
+export function taintSeconds(
+  lost: ReadonlySet<string>,
+  nodes: readonly NodeInfo[],
+  { staticPods }: Facts,
+): number {
+  const manager = staticPods.find(({ component }) => component === 'kube-controller-manager')
+  const flag = (name: string, otherwise: string) => (manager && flagOf(manager, name)) ?? otherwise
+  const grace = [...flag('node-monitor-grace-period', '50s').matchAll(/([\d.]+)(ms|[smh])/g)].reduce(
+    (sum, [, count, unit = '']) => sum + Number(count) * (secondsPer[unit] ?? 0),
+    0,
+  )
+  const zone = nodes.find(({ name }) => lost.has(name))?.labels[zoneLabel]
+  const peers = nodes.filter(
+    ({ labels }) => labels[zoneLabel] === zone && !('node.kubernetes.io/exclude-disruption' in labels),
+  )
+  const down = peers.filter(({ name, isReady }) => !isReady || lost.has(name)).length
+  // A zone that is completely down is evicted at the normal rate.
+  const isPartial =
+    down > 2 && down < peers.length && down / peers.length >= Number(flag('unhealthy-zone-threshold', '0.55'))
+  if (isPartial && peers.length <= Number(flag('large-cluster-size-threshold', '50'))) return Infinity
+  const rate = Number(
+    isPartial ? flag('secondary-node-eviction-rate', '0.01') : flag('node-eviction-rate', '0.1'),
+  )
+  return rate > 0 ? grace + (lost.size - (isPartial ? 0 : 1)) / rate : Infinity
+}

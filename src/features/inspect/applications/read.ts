@@ -1,0 +1,200 @@
+import type { IIngress } from 'kubernetes-models/networking.k8s.io/v1/Ingress'
+import type { ICSIDriver } from 'kubernetes-models/storage.k8s.io/v1/CSIDriver'
+import { collect } from '../../../kube/api/collect.ts'
+import {
+  condition,
+  type Deployment,
+  isReady,
+  type Namespace,
+  type Node,
+  type PersistentVolume,
+  type Pod,
+  type PodDisruptionBudget,
+  type Service,
+  type Taint,
+} from '../../../kube/api/objects.ts'
+import type { Source } from '../source.ts'
+import { acceptAnnotation, diskTypes, type Replica, replicaOf } from './replica.ts'
+import { parseResources } from './resources.ts'
+
+export type ApplicationFacts = Awaited<ReturnType<typeof readLists>> & {
+  nodes: ReturnType<typeof nodeOf>[]
+  pods: Replica[]
+}
+export type Volume = ReturnType<typeof volumeOf>[number]
+export type Controller = ReturnType<typeof controllerOf>
+
+/**
+ * Reads the workloads while `gather` reads the rest, and shares its lists of Nodes and pods.
+ * What cannot be read here is not a gap, because it must not change the verdicts or the exit code.
+ */
+export async function gatherWithApplications(
+  source: Source,
+  options: Parameters<typeof gather>[1] & ApplicationOptions,
+): Promise<Facts & { applications?: ApplicationFacts }> {
+  if (!options.withApplications) return gather(source, options)
+  const [nodes, pods]: [ApplicationFacts['nodes'], Replica[]] = [[], []]
+  const shared = new Map<string, unknown>()
+  const unseen = new Set<string>()
+  const keepers: Record<string, [string, (object: never) => unknown]> = {
+    '/api/v1/nodes': ['Nodes', (node: Node) => nodes.push(nodeOf(node))],
+    '/api/v1/pods': [
+      'pods',
+      (pod: Pod) => /^(Succeeded|Failed)$/.test(pod.status?.phase ?? '') || pods.push(replicaOf(pod, shared)),
+    ],
+  }
+  async function each<Item>(path: string, onObject: (object: Item) => void): Promise<string> {
+    const [what, keep] = keepers[path] ?? []
+    if (!what || !keep) return source.each(path, onObject)
+    return source
+      .each<Item>(path, (object) => {
+        onObject(object)
+        try {
+          keep(object as never)
+        } catch {
+          unseen.add(what)
+        }
+      })
+      .catch((error: unknown) => {
+        unseen.add(what)
+        throw error
+      })
+  }
+  const [facts, lists] = await Promise.all([gather({ ...source, each }), readLists(source)])
+  return [facts, { ...lists, nodes, pods, unseen: [...unseen, ...lists.unseen].sort() }]
+}
+
+async function readLists(source: Source) {
+  const unseen: string[] = []
+  const list = <T, Kept>(what: string, group: string, keep: (object: T) => Kept[], query = '') =>
+    collect(source, `${group}/v1/${what.toLowerCase()}${query}`, keep).catch((): Kept[] => {
+      unseen.push(what)
+      return []
+    })
+  const listControllers = (kind: string, query?: string) =>
+    list(`${kind}s`, '/apis/apps', (one: Deployment) => [controllerOf(kind, one)], query)
+  const [
+    volumes,
+    driversWithoutAttach,
+    services,
+    ingresses,
+    budgets,
+    namespaces,
+    autoscaler,
+    ...controllers
+  ] = await Promise.all([
+    list('PersistentVolumes', '/api', volumeOf),
+    list('CSIDrivers', '/apis/storage.k8s.io', ({ metadata, spec }: ICSIDriver) =>
+      spec?.attachRequired === false ? [metadata?.name] : [],
+    ),
+    list('Services', '/api', serviceOf),
+    list('Ingresses', '/apis/networking.k8s.io', ingressOf),
+    list('PodDisruptionBudgets', '/apis/policy', (one: PodDisruptionBudget) => [
+      { ...identify(one), ...one.spec, desired: one.status?.desiredHealthy },
+    ]),
+    list('Namespaces', '/api', (one: Namespace) => [{ ...identify(one), labels: one.metadata?.labels }]),
+    // On GKE and AKS, the autoscaler has no visible pod.
+    source
+      .tryGet('/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status')
+      .catch(() => undefined),
+    listControllers('Deployment'),
+    listControllers('StatefulSet'),
+    listControllers('DaemonSet'),
+    // Skips the Deployments' revisions.
+    listControllers('ReplicaSet', '?labelSelector=%21pod-template-hash'),
+  ])
+  return {
+    volumes: new Map(volumes.map((one) => [one.claim, one])),
+    driversWithoutAttach,
+    services,
+    ingresses,
+    budgets,
+    namespaces: new Map(namespaces.map((one) => [one.name, one])),
+    hasAutoscalerStatus: !!autoscaler,
+    controllers: new Map(controllers.flat().map((one) => [workloadKey(one.namespace, one), one])),
+    unseen,
+  }
+}
+
+export const workloadKey = (namespace: string, { kind, name }: Replica['owner']): string =>
+  `${namespace}/${kind}/${name}`
+
+const identify = ({ metadata }: Pick<Pod, 'metadata'>) => ({
+  namespace: metadata?.namespace ?? 'default',
+  name: metadata?.name ?? '',
+  accepts: metadata?.annotations?.[acceptAnnotation],
+})
+
+export const hostnameLabel = 'kubernetes.io/hostname'
+export const zoneLabel = 'topology.kubernetes.io/zone'
+const cordon: Taint = { key: 'node.kubernetes.io/unschedulable', effect: 'NoSchedule' }
+
+function nodeOf(node: Node) {
+  const { name } = identify(node)
+  const { taints, unschedulable } = node.spec ?? {}
+  return {
+    name,
+    labels: { [hostnameLabel]: name, ...node.metadata?.labels } as Record<string, string>,
+    taints: [...(taints ?? []), ...(unschedulable ? [cordon] : [])].filter(
+      ({ effect }) => effect !== 'PreferNoSchedule',
+    ),
+    isReady: isReady(node),
+    isUnreachable: condition(node, 'Ready')?.status === 'Unknown',
+    reportsResources: !!node.status?.allocatable,
+    allocatable: parseResources({ pods: 110, ...node.status?.allocatable }),
+  }
+}
+
+const controllerOf = (kind: string, one: Deployment) => ({
+  ...identify(one),
+  kind,
+  owner: kind === 'ReplicaSet' ? one.metadata?.ownerReferences?.[0] : undefined,
+  selector: one.spec?.selector,
+  replicas: one.spec?.replicas,
+  hasReadyPods: !!one.status?.readyReplicas,
+  isPinned: !!one.spec?.template?.spec?.nodeName,
+  hasGates: !!one.spec?.template?.spec?.schedulingGates?.length,
+})
+
+function volumeOf({ metadata, spec, status }: PersistentVolume) {
+  if (!spec?.claimRef || ['Released', 'Failed'].includes(status?.phase ?? '')) return []
+  const modes: string[] = spec.accessModes ?? []
+  return [
+    {
+      claim: `${spec.claimRef.namespace}/${spec.claimRef.name}`,
+      nodeAffinity: spec.nodeAffinity?.required?.nodeSelectorTerms,
+      /** Older volumes have labels instead of a node affinity. */
+      topology: Object.entries(metadata?.labels ?? {}).filter(([key]) =>
+        /^(topology|failure-domain\.beta)\.kubernetes\.io\/(zone|region)$/.test(key),
+      ),
+      driver: spec.csi?.driver ?? diskTypes.find((type) => type in spec),
+      isShared: modes.some((mode) => mode.endsWith('Many')),
+      isForOnePod: modes.includes('ReadWriteOncePod'),
+      isHostPath: !!spec.hostPath,
+    },
+  ]
+}
+
+const addressesOf = ({ status }: Service | IIngress): string[] =>
+  status?.loadBalancer?.ingress?.flatMap(({ ip, hostname }) => ip ?? hostname ?? []) ?? []
+
+function serviceOf(service: Service) {
+  const { selector, type = 'ClusterIP', externalIPs } = service.spec ?? {}
+  if (!selector || Object.keys(selector).length === 0) return []
+  return [
+    { ...identify(service), selector, type, addresses: [...addressesOf(service), ...(externalIPs ?? [])] },
+  ]
+}
+
+function ingressOf(ingress: IIngress) {
+  const { defaultBackend, rules, ingressClassName } = ingress.spec ?? {}
+  const backends = rules?.flatMap(({ http }) => http?.paths?.map(({ backend }) => backend) ?? []) ?? []
+  return [
+    {
+      ...identify(ingress),
+      className: ingressClassName ?? ingress.metadata?.annotations?.['kubernetes.io/ingress.class'],
+      services: [defaultBackend, ...backends].flatMap((one) => one?.service?.name ?? []),
+      addresses: addressesOf(ingress),
+    },
+  ]
+}

@@ -1,0 +1,179 @@
+import { tolerates } from '../../../kube/drain/pods.ts'
+import type { Facts } from '../facts.ts'
+import type { Finding } from '../finding.ts'
+import { taintSeconds, tolerationSeconds, unreachable } from './eviction.ts'
+import type { FilterName, Loss } from './filters.ts'
+import type { ComesBack, Outage } from './outcome.ts'
+import { cached, type Replica } from './replica.ts'
+import { type Placement, type Scheduler, schedulerFor } from './schedule.ts'
+import type { NodeInfo, Snapshot } from './snapshot.ts'
+
+export interface Recovery extends Pick<Outage, 'comesBack' | 'seconds' | 'outlook'> {
+  /** Selects the remedy. */
+  cause?: Placement | 'pinned' | 'toleration' | 'cluster'
+}
+
+const bestFirst: ComesBack[] = ['yes', 'probably', 'unknown', 'after-fencing', 'no']
+export const severityOf = ({ comesBack }: Pick<Outage, 'comesBack'>): number => bestFirst.indexOf(comesBack)
+
+const cannotStart = (reason: string, cause: NonNullable<Recovery['cause']>): Recovery => ({
+  comesBack: 'no',
+  outlook: `cannot start elsewhere: ${reason}`,
+  cause,
+})
+const unknown = (reason: string): Recovery => ({
+  comesBack: 'unknown',
+  outlook: `whether it comes back is unknown: ${reason}`,
+})
+export const noWorkerLeft = cannotStart('no worker remains', 'cluster')
+
+const rejections = (kind: Loss['kind']): Record<FilterName, string> => ({
+  volume: kind === 'zone' ? 'its volume is in that zone' : 'no other node can reach its volume',
+  selector: 'no other node matches its node selector or affinity',
+  taints: 'the other suitable nodes are cordoned or tainted',
+  ports: 'its host port is in use on the other nodes',
+  affinity: 'its pod affinity matches no other node',
+  'anti-affinity': 'pod anti-affinity rules out the other nodes',
+  spread: 'its topology spread constraint rules out the other nodes',
+  resources: 'no suitable node has room for its requests',
+})
+
+const builtIn = ['Deployment', 'ReplicaSet', 'ReplicationController', 'StatefulSet']
+
+interface Surroundings {
+  facts: Facts
+  isMaster(node: string): boolean
+  /** What the same loss breaks in the cluster itself. */
+  failures: readonly Finding[]
+}
+
+/** Predicts whether `count` of a workload's lost pods are replaced. Pure. */
+export function recoveryFrom(
+  loss: Loss,
+  { facts, isMaster, failures }: Surroundings,
+): (pods: readonly Replica[], count: number) => Recovery {
+  const { snapshot, kind, lost } = loss
+  const isScalable = ({ name, labels }: NodeInfo) =>
+    'karpenter.sh/nodepool' in labels || (snapshot.hasAutoscaler && !isMaster(name))
+  const schedulers = new Map<boolean, Scheduler>()
+  const scheduler = (isFenced: boolean) =>
+    cached(schedulers, isFenced, () => schedulerFor({ ...loss, isFenced }, isScalable))
+  const breaks = (...checks: string[]) => failures.some(({ check }) => checks.includes(check))
+  const hasWorker = snapshot.nodes.some(
+    ({ name, isReady, taints }) => isReady && !lost.has(name) && (!isMaster(name) || taints.length === 0),
+  )
+  const delay = taintSeconds(lost, snapshot.nodes, facts)
+  const reasons = rejections(kind)
+  const isRejected = (placement: Placement): placement is FilterName => placement in reasons
+
+  function predict(twins: Parameters<Scheduler>[0], count: number): Recovery {
+    const [pod] = twins
+    const bound = whyBound(pod, snapshot)
+    if (bound) return bound
+    if (breaks('etcd-quorum', 'etcd-servers', 'control-plane'))
+      return cannotStart('the control plane stops too', 'cluster')
+    const first = scheduler(false)(twins, count)
+    const wait = whyWaiting(pod, loss) ?? (isRejected(first) ? `until then, ${reasons[first]}` : undefined)
+    // Fencing frees nothing on the other nodes.
+    const placement = first.endsWith('affinity') || first === 'spread' ? scheduler(true)(twins, count) : first
+    const doubt = whyUnknown(pod, snapshot)
+    if (placement === 'resources' && snapshot.nodes.some(({ reportsResources }) => !reportsResources))
+      return unknown('some Nodes do not report their resources')
+    if (isRejected(placement) && (!pod.rules.unmodelled || placement === 'volume'))
+      return cannotStart(reasons[placement], placement)
+    if (doubt && (!builtIn.includes(pod.owner.kind) || !whyWaiting(pod, loss))) return unknown(doubt)
+    if (wait)
+      return {
+        comesBack: 'after-fencing',
+        outlook: `waits until its node is fenced: ${wait}${doubt ? `. It may not start even then: ${doubt}` : ''}`,
+        cause: first,
+      }
+    if (delay === Infinity)
+      return cannotStart('Kubernetes suspends evictions when so many nodes are down', 'cluster')
+    if (breaks('webhook')) return unknown('an admission webhook stops too, and may reject new pods')
+    if (breaks('api-endpoint')) return unknown('other nodes lose their connection to the API')
+    if (placement === 'contended')
+      return { ...unknown('it depends on where the other lost pods go'), cause: placement }
+    if (placement === 'preempts')
+      return { ...unknown('it fits only by preempting other pods'), cause: placement }
+    return backAfter(delay + tolerationSeconds(pod), pod, placement)
+  }
+
+  return (pods, count) => {
+    const recoveries = twinsIn(pods).flatMap((twins) =>
+      Array<Recovery>(twins.length).fill(predict(twins, Math.min(count, twins.length))),
+    )
+    recoveries.sort(
+      (one, other) => severityOf(one) - severityOf(other) || (one.seconds ?? 0) - (other.seconds ?? 0),
+    )
+    const last = recoveries[count - 1] as Recovery
+    return last.comesBack === 'no' && !hasWorker ? noWorkerLeft : last
+  }
+}
+
+function twinsIn(pods: readonly Replica[]): [Replica, ...Replica[]][] {
+  const groups: [Replica, ...Replica[]][] = []
+  for (const pod of pods) {
+    const group = groups.find(
+      ([{ rules, labels, claims }]) => rules === pod.rules && labels === pod.labels && claims === pod.claims,
+    )
+    if (group) group.push(pod)
+    else groups.push([pod])
+  }
+  return groups
+}
+
+function backAfter(seconds: number, { rules }: Replica, placement: Placement): Recovery {
+  const time = seconds < 90 ? 'a minute' : `${Math.round(seconds / 60)} minutes`
+  const files = rules.hasHostPath ? ', without the files in its hostPath volume' : ''
+  return placement === 'fits'
+    ? { comesBack: 'yes', seconds, outlook: `back in about ${time}${files}` }
+    : {
+        comesBack: 'probably',
+        seconds,
+        outlook: `probably back after ${time}, once the autoscaler adds a node${files}`,
+      }
+}
+
+function whyBound(pod: Replica, { controllerOf }: Snapshot): Recovery | undefined {
+  if (pod.owner.kind === 'Pod')
+    return { comesBack: 'no', outlook: 'never returns: no controller replaces a bare pod' }
+  if (pod.owner.kind === 'DaemonSet') return cannotStart('DaemonSet pods do not move', 'selector')
+  if (pod.rules.isPinned || controllerOf(pod)?.isPinned)
+    return cannotStart('its template sets nodeName', 'pinned')
+  return tolerationSeconds(pod) === Infinity
+    ? cannotStart('it tolerates an unreachable node forever', 'toleration')
+    : undefined
+}
+
+/** A Deployment's Recreate strategy is no reason to wait, because it applies only to rollouts. */
+function whyWaiting(pod: Replica, { snapshot }: Loss): string | undefined {
+  if (!pod.rules.hasGracePeriod) return undefined
+  if (pod.owner.kind === 'StatefulSet')
+    return 'a StatefulSet does not replace a pod that may still be running'
+  return hasExclusiveVolume(pod, snapshot) ? 'the old pod keeps its volume' : undefined
+}
+
+const hasExclusiveVolume = (pod: Replica, { volumesOf, driversWithoutAttach }: Snapshot): boolean =>
+  volumesOf(pod).some(
+    ({ isForOnePod, isShared, driver }) =>
+      isForOnePod || (!isShared && driver && !driversWithoutAttach.includes(driver)),
+  )
+
+function whyUnknown(pod: Replica, snapshot: Snapshot): string | undefined {
+  const { owner, rules, claims } = pod
+  const volumes = snapshot.volumesOf(pod)
+  const controller = snapshot.controllerOf(pod)
+  if (!builtIn.includes(owner.kind)) return `the ${owner.kind} controller decides`
+  if (rules.unmodelled) return `it uses ${rules.unmodelled}, which is not simulated`
+  if (controller?.hasGates) return 'its template has scheduling gates'
+  if (volumes.length < claims.length) return 'its PersistentVolume could not be read'
+  if (volumes.some(({ isHostPath, nodeAffinity }) => isHostPath && !nodeAffinity))
+    return 'its hostPath volume may exist only on that node'
+  if (!rules.hasGracePeriod && hasExclusiveVolume(pod, snapshot)) return 'its volume must be force-detached'
+  if (!rules.hasGracePeriod && owner.kind === 'StatefulSet' && controller?.replicas !== 1)
+    return 'its pods may wait for each other'
+  if (tolerates(rules.tolerations, unreachable('NoSchedule')))
+    return 'its tolerations let it be scheduled on the lost node again'
+  return snapshot.lacks && `not all ${snapshot.lacks} could be read`
+}

@@ -1,0 +1,140 @@
+import { quote } from '../../../base/exec/ssh-command.ts'
+import type { Application, Outage } from './outcome.ts'
+import { hostnameLabel, zoneLabel } from './read.ts'
+import { noWorkerLeft, type Recovery } from './recovery.ts'
+import { acceptAnnotation, type Replica } from './replica.ts'
+import type { Snapshot } from './snapshot.ts'
+import type { Workload } from './workloads.ts'
+
+type Remedy = Pick<Application, 'remedy' | 'commands'>
+
+/** Names can come from a dump, so they are quoted like any other input. */
+const kubectl = (...words: string[]): string =>
+  ['kubectl', ...words.map((word) => (/^[\w./=:-]+$/.test(word) ? word : quote(word)))].join(' ')
+const on = (
+  { namespace, kind, name }: Pick<Workload, 'namespace' | 'kind' | 'name'>,
+  verb: string,
+  ...words: string[]
+): string => kubectl('-n', namespace, verb, `${kind.toLowerCase()}/${name}`, ...words)
+const patch = (workload: Workload, spec: object, replicas?: number): string =>
+  on(workload, 'patch', '-p', JSON.stringify({ spec: { replicas, template: { spec } } }))
+
+export function remedyWhileDown(workload: Workload, { nodeByName }: Snapshot): Remedy {
+  const stuck = workload.pods.find(({ node }) => nodeByName.get(node)?.isUnreachable)
+  const [pod] = workload.pods
+  if (!stuck)
+    return {
+      remedy: 'Check its events.',
+      commands: [on(pod ? { ...pod, kind: 'Pod' } : workload, 'describe')],
+    }
+  return {
+    remedy: `Repair ${stuck.node}. Or, only if you are sure that it is powered off, release its pods and volumes.`,
+    commands: [
+      kubectl('taint', 'node', stuck.node, 'node.kubernetes.io/out-of-service=nodeshutdown:NoExecute'),
+    ],
+  }
+}
+
+const addCapacity = 'Add a node or lower the requests'
+const prerequisites: Partial<Record<NonNullable<Recovery['cause']>, string>> = {
+  selector: 'Give a node elsewhere the labels that it selects',
+  taints: 'Uncordon or add a node that it can use',
+  ports: 'Add a node, or replace its host port with a Service',
+  affinity: 'Spread the pods that its affinity selects',
+  'anti-affinity': 'Add a node, or make the anti-affinity preferred',
+  toleration: 'Set `tolerationSeconds` for node.kubernetes.io/unreachable',
+  resources: addCapacity,
+  contended: addCapacity,
+  preempts: addCapacity,
+}
+
+/** Why adding replicas is not a safe fix, and what to do instead. */
+function manualFix(
+  { kind, pods }: Workload,
+  pod: Replica,
+  { outlook }: Recovery,
+  { volumesOf }: Snapshot,
+): string | undefined {
+  if (outlook === noWorkerLeft.outlook) return 'Add a worker elsewhere'
+  if (kind === 'Pod') return 'Run it as a Deployment with two replicas'
+  if (kind === 'DaemonSet') return 'Let it run on more nodes and zones'
+  if (
+    volumesOf(pod).filter(({ isShared, nodeAffinity }) => isShared && !nodeAffinity).length <
+    pod.claims.length
+  )
+    return 'Replicate its data to an instance elsewhere, or use storage that spans nodes and zones'
+  if (kind === 'StatefulSet')
+    return pods.length > 1 ? undefined : 'Add a replica elsewhere, if the application supports that'
+  return ['Deployment', 'ReplicaSet', 'ReplicationController'].includes(kind)
+    ? undefined
+    : `Configure the ${kind} with replicas on several nodes and zones`
+}
+
+/** @param zones how many zones to spread over; 0 to spread over nodes */
+export function remedyFor(
+  workload: Workload,
+  outages: readonly (Outage & Recovery)[],
+  snapshot: Snapshot,
+  zones: number,
+): Remedy {
+  const { kind, controller, ready, pods, budgets, namespace } = workload
+  const [pod, worst] = [ready[0] as Replica, outages[0] as Outage & Recovery]
+  const manual = manualFix(workload, pod, worst, snapshot)
+  if (manual) {
+    const annotation = `${acceptAnnotation}=${outages.every(({ loss }) => loss === 'zone') ? 'zone' : 'any'}`
+    // The annotation counts only on objects that can be read.
+    const targets = controller ? [workload] : ready.slice(0, 1).map((one) => ({ ...one, kind: 'Pod' }))
+    return {
+      remedy: `${manual}. Or accept the risk.`,
+      commands: targets.map((one) => on(one, 'annotate', '--overwrite', annotation)),
+    }
+  }
+  const desired = Math.max(1, ...budgets.map((one) => Math.min(one.desired, ready.length)))
+  const domains = Math.max(2, zones || new Set(ready.map(({ node }) => node)).size)
+  const replicas = Math.max(
+    controller?.replicas ?? pods.length,
+    Math.ceil((desired * domains) / (domains - 1)),
+  )
+  const common = Object.entries(pod.labels).filter(
+    ([key, value]) => !key.endsWith('-hash') && pods.every(({ labels }) => labels[key] === value),
+  )
+  const constraint = {
+    topologyKey: zones > 0 ? zoneLabel : hostnameLabel,
+    maxSkew: 1,
+    whenUnsatisfiable: 'DoNotSchedule',
+    // Otherwise the lost nodes count as an empty domain, and block the replacements.
+    nodeTaintsPolicy: 'Honor',
+    labelSelector: controller?.selector ?? { matchLabels: Object.fromEntries(common) },
+    ...(kind === 'Deployment' && { matchLabelKeys: ['pod-template-hash'] }),
+  }
+  const first = worst.cause && prerequisites[worst.cause]
+  // A relative budget grows with the replicas.
+  const relative = budgets.filter(
+    ({ isRelative }) => isRelative && outages.some(({ remaining }) => remaining > 0),
+  )
+  return {
+    remedy: [
+      first && `${first}.`,
+      `Run ${replicas} replicas across ${zones > 0 ? 'zones' : 'nodes'}${pods.length === 1 ? ', if it supports more than one' : ''}.`,
+      relative.length > 0 && `Make its budget require ${desired}.`,
+      kind.startsWith('Replica') && 'Then delete its old pods one at a time.',
+    ]
+      .filter(Boolean)
+      .join(' '),
+    commands: [
+      patch(
+        workload,
+        { ...(worst.cause === 'pinned' && { nodeName: null }), topologySpreadConstraints: [constraint] },
+        replicas,
+      ),
+      ...relative.map(({ name }) =>
+        on(
+          { namespace, kind: 'pdb', name },
+          'patch',
+          '-p',
+          JSON.stringify({ spec: { minAvailable: desired, maxUnavailable: null } }),
+        ),
+      ),
+    ],
+  }
+}

@@ -1,0 +1,124 @@
+import { isReady, type Pod, type PodSpec } from '../../../kube/api/objects.ts'
+import { requestsOf } from './resources.ts'
+
+export const acceptAnnotation = 'holdfast.dev/accept-outage'
+export type Labels = Record<string, string>
+
+/** What is kept of a pod. Pods with equal labels, rules or owners share those objects. */
+export interface Replica {
+  name: string
+  namespace: string
+  /** Empty until it is scheduled. */
+  node: string
+  labels: Labels
+  /** A bare pod owns itself, and a static pod is owned by a `Node`. */
+  owner: { kind: string; name: string }
+  isReady: boolean
+  isTerminating: boolean
+  accepts: string | undefined
+  claims: string[]
+  rules: Rules
+}
+
+export type Rules = ReturnType<typeof rulesOf>
+
+const required = 'requiredDuringSchedulingIgnoredDuringExecution'
+/** Volume types that are attached to a node, apart from CSI. */
+export const diskTypes = [
+  'awsElasticBlockStore',
+  'azureDisk',
+  'cinder',
+  'fc',
+  'gcePersistentDisk',
+  'iscsi',
+  'portworxVolume',
+  'rbd',
+  'vsphereVolume',
+]
+/** GKE's profile only changes the scoring. */
+const knownSchedulers = ['default-scheduler', 'gke.io/optimize-utilization-scheduler']
+
+function unmodelledIn(spec: Partial<PodSpec>): string | undefined {
+  const { schedulerName, volumes, tolerations } = spec
+  if (schedulerName && !knownSchedulers.includes(schedulerName)) return `the scheduler ${schedulerName}`
+  if (spec.resourceClaims?.length) return 'dynamic resource allocation'
+  if ('schedulingGroup' in spec || 'workloadRef' in spec) return 'gang scheduling'
+  if (volumes?.some((one) => one.ephemeral || diskTypes.some((type) => type in one))) return 'an inline disk'
+  return tolerations?.some(({ operator = '' }) => /^[GL]t$/.test(operator))
+    ? 'a numeric toleration'
+    : undefined
+}
+
+function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
+  const sidecars = spec.initContainers?.filter(({ restartPolicy }) => restartPolicy === 'Always') ?? []
+  const containers = [...(spec.containers ?? []), ...sidecars]
+  return {
+    requests: requestsOf(spec),
+    isPinned,
+    nodeSelector: spec.nodeSelector ?? {},
+    nodeAffinity: spec.affinity?.nodeAffinity?.[required]?.nodeSelectorTerms,
+    affinity: spec.affinity?.podAffinity?.[required] ?? [],
+    antiAffinity: spec.affinity?.podAntiAffinity?.[required] ?? [],
+    spread: spec.topologySpreadConstraints?.filter((one) => one.whenUnsatisfiable !== 'ScheduleAnyway') ?? [],
+    tolerations: spec.tolerations ?? [],
+    ports: containers
+      .flatMap(({ ports }) => ports ?? [])
+      .flatMap(({ hostPort, containerPort, protocol = 'TCP', hostIP }) => {
+        const port = hostPort || (spec.hostNetwork && containerPort)
+        return port
+          ? [{ port: `${port}/${protocol}`, address: hostIP === '0.0.0.0' ? undefined : hostIP }]
+          : []
+      }),
+    priority: spec.priority ?? 0,
+    preempts: spec.preemptionPolicy !== 'Never',
+    /** With a grace period, an evicted pod stays Terminating until its kubelet responds. */
+    hasGracePeriod: spec.terminationGracePeriodSeconds !== 0,
+    hasHostPath: !!spec.volumes?.some(({ hostPath }) => hostPath),
+    ingressClass: containers
+      .flatMap(({ args }) => args ?? [])
+      .find((word) => /^--?ingress-class=/.test(word))
+      ?.split('=')[1],
+    unmodelled: unmodelledIn(spec),
+  }
+}
+
+function ownerOf({ metadata }: Pod): Replica['owner'] {
+  const { name = '', labels, annotations, ownerReferences } = metadata ?? {}
+  if (annotations?.['kubernetes.io/config.mirror']) return { kind: 'Node', name }
+  const owner = ownerReferences?.find(({ controller }) => controller) ??
+    ownerReferences?.[0] ?? { kind: 'Pod', name }
+  const suffix = `-${labels?.['pod-template-hash']}`
+  return owner.kind === 'ReplicaSet' && owner.name.endsWith(suffix)
+    ? { kind: 'Deployment', name: owner.name.slice(0, -suffix.length) }
+    : { kind: owner.kind, name: owner.name }
+}
+
+/** Returns the entry, and computes it the first time. */
+export function cached<Key, Value>(cache: Map<Key, Value>, key: Key, compute: () => Value): Value {
+  if (!cache.has(key)) cache.set(key, compute())
+  return cache.get(key) as Value
+}
+
+/** @param shared the objects of earlier pods, by their JSON */
+export function replicaOf(pod: Pod, shared: Map<string, unknown>): Replica {
+  const share = <T>(value: T) => cached(shared, JSON.stringify(value), () => value) as T
+  const { metadata, spec } = pod
+  // A binding has no field manager, so a managed `nodeName` comes from the pod template.
+  const isPinned = !!metadata?.managedFields?.some(
+    ({ manager, fieldsV1 }) =>
+      manager === 'kube-controller-manager' &&
+      (fieldsV1 as Record<string, Labels> | undefined)?.['f:spec']?.['f:nodeName'],
+  )
+  return {
+    name: metadata?.name ?? '',
+    namespace: metadata?.namespace ?? 'default',
+    node: spec?.nodeName ?? '',
+    labels: share(metadata?.labels ?? {}),
+    owner: share(ownerOf(pod)),
+    isReady: isReady(pod) && !metadata?.deletionTimestamp,
+    isTerminating: !!metadata?.deletionTimestamp,
+    accepts: metadata?.annotations?.[acceptAnnotation],
+    claims: share(spec?.volumes?.flatMap((one) => one.persistentVolumeClaim?.claimName ?? []) ?? []),
+    rules: share(rulesOf(spec ?? {}, isPinned)),
+  }
+}
