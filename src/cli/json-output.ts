@@ -352,8 +352,31 @@ type Inspection = {
     survives: Survives
   }[]
   zones: { name: string; survives: Survives }[]
+  // Absent with --no-applications. unseen: the resources that could not be read
+  applications?: { total: number; atRisk: InspectedApplication[]; unseen: string[] }
 }
 type Survives = 'yes' | 'no' | 'unknown'
+
+type InspectedApplication = {
+  name: string // NAMESPACE/NAME
+  kind: string
+  exposedBy: string[]
+  down: boolean // no replica is ready now
+  accepted: boolean
+  title: string
+  evidence: string[]
+  remedy: string
+  commands: string[]
+  outages: {
+    loss: 'node' | 'zone'
+    name: string
+    remaining: number // ready replicas
+    comesBack: 'yes' | 'probably' | 'unknown' | 'after-fencing' | 'no'
+    seconds?: number // until the replacement is created
+    outlook: string
+    accepted: boolean
+  }[]
+}
 
 type Finding = {
   check: string

@@ -4,8 +4,12 @@ import type { Inspection } from '../features/inspect/report.ts'
 import { detailsOf, marks, summaryOf, verdictWords } from '../features/inspect/words.ts'
 import type { Colours } from './colours.ts'
 import { asText } from './print.ts'
+import { applicationLines, applicationsVerdict } from './show-applications.ts'
 
-export function inspectionText(inspection: Inspection, { bold, dim, red, green, yellow }: Colours): string {
+export function inspectionText(inspection: Inspection, colours: Colours): string {
+  const { bold, dim, red, green, yellow } = colours
+  const { applications } = inspection
+  const cluster = printable(inspection.cluster)
   const tones = {
     yes: green,
     no: red,
@@ -19,21 +23,34 @@ export function inspectionText(inspection: Inspection, { bold, dim, red, green, 
   const verdicts = Object.entries(inspection.survives).map(
     ([kind, verdict]) => `any ${kind} ${tones[verdict](verdictWords[verdict])}`,
   )
+  const linesOf = (one: Inspection['findings'][number]) => [
+    `${tones[one.severity](marks[one.severity])} ${printable(one.title)}`,
+    ...detailsOf(one, inspection).map((line) => `    ${dim(printable(line))}`),
+    `    Fix: ${printable(one.remedy)}`,
+  ]
+  const { failures = [], others = [] } = Object.groupBy(inspection.findings, ({ severity }) =>
+    severity === 'failure' ? 'failures' : 'others',
+  )
   return asText([
-    `${bold(printable(inspection.cluster))} survives the loss of: ${verdicts.join(' · ')}`,
+    `${bold(cluster)}: the control plane survives the loss of: ${verdicts.join(' · ')}`,
+    ...(applications ? [' '.repeat(cluster.length + 2) + applicationsVerdict(applications, colours)] : []),
     dim(printable(summaryOf(inspection))),
-    ...inspection.findings.flatMap((one) => [
-      `${tones[one.severity](marks[one.severity])} ${printable(one.title)}`,
-      ...detailsOf(one, inspection).map((line) => `    ${dim(printable(line))}`),
-      `    Fix: ${printable(one.remedy)}`,
-    ]),
+    ...failures.flatMap(linesOf),
+    ...(applications ? applicationLines(applications, colours) : []),
+    ...others.flatMap(linesOf),
   ])
 }
 
 /** @param isStrict warnings count as failures */
-export function inspectionExitCode({ survives, findings }: Inspection, isStrict: boolean): number {
+export function inspectionExitCode(
+  { survives, findings, applications }: Inspection,
+  isStrict: boolean,
+  countsApplications = false,
+): number {
+  const { atRisk = [], unseen = [] } = (countsApplications && applications) || {}
+  if (atRisk.some(({ accepted }) => !accepted)) return exitCodes.notReady
   if (findings.some(({ severity }) => severity === 'failure' || (isStrict && severity === 'warning')))
     return exitCodes.notReady
-  const isPartial = findings.some(({ check }) => check === 'access')
+  const isPartial = unseen.length > 0 || findings.some(({ check }) => check === 'access')
   return isPartial || Object.values(survives).includes('unknown') ? exitCodes.unknown : exitCodes.ok
 }

@@ -141,7 +141,7 @@ describe('a report', () => {
     expect([code, out.split('\n', 2)]).toEqual([
       5,
       [
-        'shop survives the loss of: any worker unknown · any master unknown · any zone unknown',
+        'shop: the control plane survives the loss of: any worker unknown · any master unknown · any zone unknown',
         'kubeadm · Kubernetes v1.37.3 · nodes: 5 · zones: 3',
       ],
     ])

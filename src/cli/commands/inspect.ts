@@ -16,6 +16,9 @@ interface InspectOptions extends CommonOptions {
   exec?: boolean
   assumeHa?: string
   zones: boolean
+  applications: boolean
+  namespace?: string
+  failOnApplications?: boolean
   strict?: boolean
   html?: string
   printRole?: boolean
@@ -29,6 +32,7 @@ Examples:
   holdfast inspect
   holdfast inspect --context prod --exec --html prod.html
   holdfast inspect --from dump.json
+  holdfast inspect --namespace shop --fail-on-applications
   holdfast inspect --print-role | kubectl apply -f -`
 
 export function registerInspect(program: CliCommand, cli: Cli): void {
@@ -47,6 +51,14 @@ export function registerInspect(program: CliCommand, cli: Cli): void {
     .option('--exec', 'also query the etcd pod for its members, and kubelets for their endpoint')
     .addOption(listOption('--assume-ha <hosts>', 'load balancers that you know to be highly available'))
     .option('--no-zones', 'do not simulate zone outages')
+    .addOption(listOption('-n, --namespace <names>', 'only the applications in these namespaces'))
+    .option('--fail-on-applications', 'exit with 3 if an application stops')
+    .addOption(
+      new Option('--no-applications', 'do not check applications').conflicts([
+        'namespace',
+        'failOnApplications',
+      ]),
+    )
     .option('--strict', 'exit with 3 for warnings too')
     .option('--html <file>', 'also write the report as HTML')
     .option('--print-role', 'only print the ClusterRole that this command needs')
@@ -80,6 +92,8 @@ async function inspect(cli: Cli, options: InspectOptions): Promise<void> {
     exec: !!options.exec,
     assumed: options.assumeHa?.split(',').filter(Boolean) ?? [],
     withZones: options.zones,
+    withApplications: options.applications,
+    namespaces: options.namespace?.split(',').filter(Boolean) ?? [],
   }
   const inspection = options.from
     ? await (await import('../../features/inspect/dump/inspect-dump.ts')).inspectDump(
@@ -97,7 +111,7 @@ async function inspect(cli: Cli, options: InspectOptions): Promise<void> {
     await writePage(cli, resolve(cwd, options.html), inspectionPage(inspection))
   }
   printResult(cli, options, inspection, inspectionText(inspection, cli.colours))
-  cli.exitCode = inspectionExitCode(inspection, !!options.strict)
+  cli.exitCode = inspectionExitCode(inspection, !!options.strict, options.failOnApplications)
 }
 
 async function writePage({ io }: Cli, file: string, page: string): Promise<void> {

@@ -1,11 +1,11 @@
 import { readUserContext } from '../../kube/api/user-kubeconfig.ts'
 import { kubeconfigEntryName } from '../../state/pki/kubeconfig.ts'
+import { gatherWithApplications } from './applications/read.ts'
 import { hostOf } from './facts.ts'
-import { gather } from './gather.ts'
 import { type Inspection, inspectionOf, type ReportOptions } from './report.ts'
 import { openSource } from './source.ts'
 
-interface InspectOptions extends Pick<ReportOptions, 'assumed' | 'withZones'> {
+interface InspectOptions extends Omit<ReportOptions, 'cluster' | 'nowMs'> {
   /** The kubeconfigs, in kubectl's order. */
   files: readonly string[]
   /** Default: the current one. */
@@ -24,12 +24,12 @@ const remedy = 'Use --kubeconfig and --context to select a context where `kubect
 export async function inspectCluster(options: InspectOptions): Promise<Inspection> {
   const context = await readUserContext(options.files, options.context, remedy)
   const source = await openSource(context, options.env)
-  const facts = await gather(source, options).finally(source.close)
+  const facts = await gatherWithApplications(source, options).finally(source.close)
   return inspectionOf(facts, {
+    ...options,
     // On EKS, the cluster name is an ARN.
     cluster: context.cluster.replace(/^arn:.*\//, '').replace(new RegExp(`^${kubeconfigEntryName('')}`), ''),
     nowMs: Date.now(),
     assumed: options.assumed.map((host) => hostOf(host) || host),
-    withZones: options.withZones,
   })
 }

@@ -1,14 +1,14 @@
 import { parse } from 'node:path'
 import { InvalidInputError } from '../../../base/errors.ts'
+import { gatherWithApplications } from '../applications/read.ts'
 import { hostOf } from '../facts.ts'
-import { gather } from '../gather.ts'
 import { type Inspection, inspectionOf, type ReportOptions } from '../report.ts'
 import { dumpCommand } from './contents.ts'
 import { readDump } from './read-dump.ts'
 import { dumpSource } from './source.ts'
 
 type DumpOptions = Omit<ReportOptions, 'cluster' | 'nowMs'> &
-  Parameters<typeof gather>[1] & { isComplete: boolean }
+  Parameters<typeof gatherWithApplications>[1] & { isComplete: boolean }
 
 /**
  * Inspects a cluster as it was when it was dumped. Uses neither the network nor a kubeconfig.
@@ -18,7 +18,7 @@ export async function inspectDump(path: string, options: DumpOptions): Promise<I
   const dump = await readDump(path)
   try {
     const source = dumpSource(dump, options.isComplete)
-    const facts = await gather(source, options)
+    const facts = await gatherWithApplications(source, options)
     return inspectionOf(
       { ...facts, gaps: [...source.gaps(), ...facts.gaps], dumpCommand },
       {

@@ -59,6 +59,7 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
       if (!namespace) listed.add(resource)
       const matchExpressions = (query.get('labelSelector')?.split(',') ?? []).map((term) => {
         const [key = '', ...values] = term.split('=')
+        if (key.startsWith('!')) return { key: key.slice(1), operator: 'DoesNotExist' }
         return { key, operator: values.length > 0 ? 'In' : 'Exists', values }
       })
       // The API sorts its lists, too.
