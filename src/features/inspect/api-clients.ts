@@ -1,8 +1,9 @@
 import type { ApiSetting } from '../../kube/kubeadm/pod-clients.ts'
 import { orList } from '../../spec/nearest.ts'
+import { reportedKubeletHosts, reportedRoutes } from './agent-reports.ts'
 import { isLoopback } from './facts.ts'
 import { anyRemains, type Dependency, someOf } from './finding.ts'
-import { type InspectionContext, routeTo } from './routes.ts'
+import { type InspectionContext, type Route, routeTo } from './routes.ts'
 
 /** An API client and the nodes on which it has the same setting. */
 interface EndpointUse extends ApiSetting {
@@ -10,6 +11,8 @@ interface EndpointUse extends ApiSetting {
   nodes: string[]
   /** How to change the setting. */
   remedy: string
+  /** The route to each host, where the nodes' agents report it. */
+  reported?: (Route | undefined)[]
 }
 
 /** kubelets, kube-proxy, the pod network and CoreDNS must still reach the API from the surviving nodes. Pure. */
@@ -42,7 +45,13 @@ export function clientDependencies(known: InspectionContext): Dependency[] {
       nodes: [...new Set(same.flatMap(({ nodes }) => nodes))],
     }),
   )
-  const byHosts = Map.groupBy(merged, ({ hosts }) => hosts.join())
+  const routeOf = reportedRoutes(known)
+  const routed = merged.flatMap((use) => {
+    const from = (node = '') => use.hosts.map((host) => routeOf(host, node))
+    const groups = Map.groupBy(use.nodes, (node) => JSON.stringify(from(node)))
+    return [...groups.values()].map((nodes) => ({ ...use, nodes, reported: from(nodes[0]) }))
+  })
+  const byHosts = Map.groupBy(routed, ({ hosts, reported }) => JSON.stringify([hosts, reported]))
   return [
     ...[...byHosts.values()].flatMap((some) => dependenciesOf(some, known)),
     ...kubelets.doubts,
@@ -67,7 +76,7 @@ const onNodes = (nodes: readonly string[], { layout }: InspectionContext): strin
 function dependenciesOf(uses: readonly EndpointUse[], known: InspectionContext): Dependency[] {
   const hosts = uses[0]?.hosts ?? []
   const users = uses.flatMap(({ nodes }) => nodes)
-  const routes = hosts.map((host) => routeTo(host, users, known))
+  const routes = hosts.map((host, at) => uses[0]?.reported?.[at] ?? routeTo(host, users, known))
   if (routes.some(({ kind }) => kind === 'balanced')) return []
   const unknown = routes.find((route) => route.kind === 'unknown')
   if (unknown)
@@ -92,7 +101,7 @@ function dependenciesOf(uses: readonly EndpointUse[], known: InspectionContext):
     evidence: [`From ${where}`, ...direct.flatMap(({ evidence }) => evidence ?? [])],
     remedy: hosts.some((host) => known.facts.vips.some(({ address }) => address === host))
       ? 'Run kube-vip on every master.'
-      : remedy,
+      : (direct[0]?.remedy ?? remedy),
     holds: (isLost) =>
       isReached(isLost) || nodes.every((node) => isLost(node) || !known.layout.isReady(node)),
   }))
@@ -110,12 +119,18 @@ function kubeletsOf(known: InspectionContext): { uses: EndpointUse[]; doubts: De
     where,
     remedy,
   })
-  const seen = [...Map.groupBy(facts.kubeletHosts, ([, host]) => host)].map(([host, some]) =>
-    use(host, some.map(([node]) => node).sort(), "the kubelets' metrics"),
-  )
+  const usesIn = (hosts: Iterable<[string, string]>, where: string): EndpointUse[] =>
+    [...Map.groupBy(hosts, ([, host]) => host)].map(([host, some]) =>
+      use(host, some.map(([node]) => node).sort(), where),
+    )
+  const reported = new Map(reportedKubeletHosts(facts).filter(([node]) => !facts.kubeletHosts.has(node)))
+  const seen = [
+    ...usesIn(facts.kubeletHosts, "the kubelets' metrics"),
+    ...usesIn(reported, "the kubelets' kubeconfigs, as Holdfast's agents report them"),
+  ]
   const isLocal = usesLocalBalancer(known)
   const unseen = layout.all.filter(
-    (node) => layout.isReady(node) && !facts.kubeletHosts.has(node) && !isLocal(node),
+    (node) => layout.isReady(node) && !facts.kubeletHosts.has(node) && !reported.has(node) && !isLocal(node),
   )
   if (unseen.length === 0) return { uses: seen, doubts: [] }
   const { endpoint, hasHoldfastRoutes } = facts.kubeadm ?? {}

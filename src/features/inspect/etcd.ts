@@ -1,6 +1,7 @@
 import { hasQuorum, majority } from '../../core/quorum/majority.ts'
 import { isNearlyFull } from '../../core/quorum/space.ts'
 import { defaultQuotaBytes } from '../../kube/etcd/space.ts'
+import { confirmedByAgents } from './agent-reports.ts'
 import { type Facts, flagOf, hostOf, hostsInFlag, isLoopback } from './facts.ts'
 import { type Dependency, type Finding, finding, someOf } from './finding.ts'
 import type { Layout } from './layout.ts'
@@ -13,7 +14,7 @@ interface Voter {
   works: boolean
 }
 
-interface Membership {
+export interface Membership {
   voters: Voter[]
   /** Where the voter list comes from, shown as evidence. */
   source: string
@@ -59,7 +60,7 @@ export function membershipOf({ members, nodes }: Facts, layout: Layout): Members
   for (const { node, isReady } of pods)
     voters.set(node, { name: node, node, works: isReady && layout.isReady(node) })
   const source = pods.length > 0 ? 'the etcd pods' : "the apiservers' --etcd-servers"
-  return { voters: [...voters.values()], source, isConfirmed: false }
+  return confirmedByAgents({ voters: [...voters.values()], source, isConfirmed: false }, nodes)
 }
 
 /** A quorum must survive, along with an apiserver that can reach one of its members. Pure. */

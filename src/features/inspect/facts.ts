@@ -1,4 +1,5 @@
 import type { DeprecatedApi } from '../../kube/api/metrics.ts'
+import type { NodeReport } from '../../kube/api/node-report.ts'
 import type { ApiSetting } from '../../kube/kubeadm/pod-clients.ts'
 import type { Flag } from '../../kube/kubeadm/static-pod.ts'
 import type { CertificateInfo } from '../../state/pki/certificates.ts'
@@ -58,6 +59,8 @@ export interface NodeFacts {
   isVoter: boolean | undefined
   /** The components disabled on this k3s node. */
   disabled: string[]
+  /** From Holdfast's agent. */
+  report?: NodeReport | undefined
 }
 
 export const controlPlaneComponents = ['kube-apiserver', 'kube-controller-manager', 'kube-scheduler'] as const

@@ -1,3 +1,4 @@
+import { reportIn } from '../../kube/api/node-report.ts'
 import { condition, isReady, type Node } from '../../kube/api/objects.ts'
 import { masterLabel } from '../../kube/kubeadm/nodes.ts'
 import { controlPlaneComponents, type NodeFacts } from './facts.ts'
@@ -56,6 +57,7 @@ export function nodeFacts(node: Node): NodeFacts {
     addresses: [name, ...(node.status?.addresses ?? []).map(({ address }) => address.toLowerCase())],
     version: node.status?.nodeInfo?.kubeletVersion ?? '',
     maker: distributionOf(node),
+    report: reportIn(annotations),
     isVoter: voter && voter.status === 'True',
     disabled: controlPlaneComponents.filter((component) =>
       new RegExp(`"--disable-${component.replace('kube-', '')}"(?!,"false")`).test(words),

@@ -1,4 +1,5 @@
 import { timestamp } from '../../base/time-limit.ts'
+import { withCurrentReports } from './agent-reports.ts'
 import { clientDependencies } from './api-clients.ts'
 import { controlPlaneDependencies, instancesOf } from './control-plane.ts'
 import { driftFindings } from './drift.ts'
@@ -48,9 +49,10 @@ const severities: Finding['severity'][] = ['failure', 'warning', 'unknown', 'not
 
 /** Pure. */
 export function inspectionOf(
-  facts: Facts,
+  gathered: Facts,
   { cluster, nowMs, assumed, withZones }: ReportOptions,
 ): Inspection {
+  const facts = withCurrentReports(gathered, nowMs)
   const layout = layoutOf(facts)
   const known = { facts, layout, assumed }
   const zoneNames = withZones ? [...new Set(facts.nodes.flatMap(({ zone }) => zone ?? []))].sort() : []

@@ -6,7 +6,7 @@ import type { Layout } from './layout.ts'
 export type Route =
   | { kind: 'balanced' }
   /** Available as long as one of these nodes is up. */
-  | { kind: 'nodes'; nodes: string[]; evidence?: string }
+  | { kind: 'nodes'; nodes: string[]; evidence?: string; remedy?: string }
   | ({ kind: 'unknown'; evidence: string } & Pick<UnverifiedDependency, 'suspects' | 'isAnywhere'>)
 
 export interface InspectionContext {
