@@ -11,12 +11,6 @@ import { cached, type Replica } from './replica.ts'
 import { indexBy, type Snapshot, snapshotOf } from './snapshot.ts'
 import { type Workload, workloadsOf } from './workloads.ts'
 
-export interface ApplicationOptions {
-  read: ApplicationFacts
-  /** Empty for all. Pods in other namespaces still compete for resources. */
-  namespaces: readonly string[]
-}
-
 interface Simulated {
   facts: Facts
   layout: Layout
@@ -31,8 +25,14 @@ type Predicted = Outage & Recovery
  * Pure.
  * @throws InvalidInputError for a namespace that does not exist
  */
-export function applicationsOf({ read, namespaces }: ApplicationOptions, cluster: Simulated): Applications {
-  const { unseen } = read
+export function applicationsOf(
+  read: ApplicationFacts,
+  namespaces: readonly string[],
+  cluster: Simulated,
+): Applications {
+  // A dump serves its lists even if it is truncated or lacks namespaces.
+  const lacksPods = cluster.facts.gaps.some(({ what }) => /^(the pods of|part of|some Nodes)/.test(what))
+  const unseen = [...new Set([...read.unseen, ...(lacksPods ? ['pods'] : [])])]
   if (
     read.nodes.length === 0 ||
     unseen.includes('Nodes') ||
@@ -48,7 +48,7 @@ export function applicationsOf({ read, namespaces }: ApplicationOptions, cluster
       [],
       'Check --namespace against `kubectl get namespaces`.',
     )
-  const snapshot = snapshotOf(read)
+  const snapshot = snapshotOf({ ...read, unseen })
   const workloads = workloadsOf(snapshot, cluster.facts).filter(
     ({ namespace }) => namespaces.length === 0 || namespaces.includes(namespace),
   )

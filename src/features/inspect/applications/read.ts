@@ -13,9 +13,17 @@ import {
   type Service,
   type Taint,
 } from '../../../kube/api/objects.ts'
+import type { Facts } from '../facts.ts'
+import { gather } from '../gather.ts'
 import type { Source } from '../source.ts'
 import { acceptAnnotation, diskTypes, type Replica, replicaOf } from './replica.ts'
 import { parseResources } from './resources.ts'
+
+export interface ApplicationOptions {
+  withApplications?: boolean
+  /** Default: all. Pods in other namespaces still compete for resources. */
+  namespaces?: readonly string[]
+}
 
 export type ApplicationFacts = Awaited<ReturnType<typeof readLists>> & {
   nodes: ReturnType<typeof nodeOf>[]
@@ -60,8 +68,8 @@ export async function gatherWithApplications(
         throw error
       })
   }
-  const [facts, lists] = await Promise.all([gather({ ...source, each }), readLists(source)])
-  return [facts, { ...lists, nodes, pods, unseen: [...unseen, ...lists.unseen].sort() }]
+  const [facts, lists] = await Promise.all([gather({ ...source, each }, options), readLists(source)])
+  return { ...facts, applications: { ...lists, nodes, pods, unseen: [...unseen, ...lists.unseen].sort() } }
 }
 
 async function readLists(source: Source) {
