@@ -1,6 +1,9 @@
 import { timestamp } from '../../base/time-limit.ts'
 import { withCurrentReports } from './agent-reports.ts'
 import { clientDependencies } from './api-clients.ts'
+import { applicationsOf } from './applications/applications.ts'
+import type { Applications } from './applications/outcome.ts'
+import type { ApplicationFacts, ApplicationOptions } from './applications/read.ts'
 import { controlPlaneDependencies, instancesOf } from './control-plane.ts'
 import { driftFindings } from './drift.ts'
 import { dumpGapText, dumpNote } from './dump/findings.ts'
@@ -25,6 +28,8 @@ export interface Inspection {
   findings: Finding[]
   nodes: InspectedNode[]
   zones: { name: string; survives: Survives }[]
+  /** Absent with `--no-applications`. */
+  applications?: Applications
 }
 
 export interface InspectedNode {
@@ -37,7 +42,7 @@ export interface InspectedNode {
   survives: Survives
 }
 
-export interface ReportOptions {
+export interface ReportOptions extends ApplicationOptions {
   cluster: string
   nowMs: number
   /** Hosts passed to `--assume-ha`. */
@@ -49,8 +54,8 @@ const severities: Finding['severity'][] = ['failure', 'warning', 'unknown', 'not
 
 /** Pure. */
 export function inspectionOf(
-  gathered: Facts,
-  { cluster, nowMs, assumed, withZones }: ReportOptions,
+  gathered: Facts & { applications?: ApplicationFacts },
+  { cluster, nowMs, assumed, withZones, namespaces = [] }: ReportOptions,
 ): Inspection {
   const facts = withCurrentReports(gathered, nowMs)
   const layout = layoutOf(facts)
@@ -100,6 +105,14 @@ export function inspectionOf(
     findings: severities.flatMap((severity) => findings.filter((one) => one.severity === severity)),
     nodes,
     zones,
+    ...(gathered.applications && {
+      applications: applicationsOf(gathered.applications, namespaces, {
+        facts,
+        layout,
+        zones: zoneNames,
+        findings: simulation.findings,
+      }),
+    }),
   }
 }
 
