@@ -1,6 +1,5 @@
 import { ownApiserver } from '../../core/plan/api-route.ts'
 import { isFresh, type NodeReport } from '../../kube/api/node-report.ts'
-import type { Membership } from './etcd.ts'
 import type { Facts } from './facts.ts'
 import { type InspectionContext, type Route, routeTo } from './routes.ts'
 
@@ -27,7 +26,10 @@ const reportsOf = ({ nodes }: Pick<Facts, 'nodes'>): Map<string, NodeReport> =>
  * Confirms the members that the pods show, if the agents beside all healthy ones report the same voters. Health still
  * comes from the pods, which are more current. A voter without a healthy pod only counts towards the cluster size.
  */
-export function confirmedByAgents(seen: Membership, nodes: Facts['nodes']): Membership {
+export function confirmedByAgents<Seen extends { voters: { node: string | undefined; works: boolean }[] }>(
+  seen: Seen,
+  nodes: Facts['nodes'],
+): Seen {
   const reports = reportsOf({ nodes })
   const working = seen.voters.filter(({ works }) => works)
   const lists = working.map(({ node }) => reports.get(node ?? '')?.etcd)

@@ -14,7 +14,7 @@ interface Voter {
   works: boolean
 }
 
-export interface Membership {
+interface Membership {
   voters: Voter[]
   /** Where the voter list comes from, shown as evidence. */
   source: string
