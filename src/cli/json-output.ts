@@ -380,12 +380,14 @@ type InspectedApplication = {
 
 type Finding = {
   check: string
-  severity: 'failure' | 'warning' | 'unknown' | 'note'
+  severity: 'failure' | 'degraded' | 'warning' | 'unknown' | 'note'
   title: string
   evidence: string[]
   remedy: string
   nodes: string[] // those whose loss breaks it, or may break it if it is unknown
   zones: string[]
+  down?: boolean // every loss is listed, because it already fails
+  partOf?: string // the `check` of the finding that replaces it in the text and HTML reports
 }
 
 /*

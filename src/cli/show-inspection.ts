@@ -1,7 +1,7 @@
 import { exitCodes } from '../base/error-codes.ts'
 import { printable } from '../base/printable.ts'
 import type { Inspection } from '../features/inspect/report.ts'
-import { detailsOf, marks, summaryOf, verdictWords } from '../features/inspect/words.ts'
+import { detailsOf, marks, shownFindings, summaryOf, verdictWords } from '../features/inspect/words.ts'
 import type { Colours } from './colours.ts'
 import { asText } from './print.ts'
 import { applicationLines, applicationsVerdict } from './show-applications.ts'
@@ -16,6 +16,7 @@ export function inspectionText(inspection: Inspection, colours: Colours): string
     provider: dim,
     none: dim,
     failure: red,
+    degraded: yellow,
     warning: yellow,
     unknown: yellow,
     note: dim,
@@ -28,7 +29,7 @@ export function inspectionText(inspection: Inspection, colours: Colours): string
     ...detailsOf(one, inspection).map((line) => `    ${dim(printable(line))}`),
     `    Fix: ${printable(one.remedy)}`,
   ]
-  const { failures = [], others = [] } = Object.groupBy(inspection.findings, ({ severity }) =>
+  const { failures = [], others = [] } = Object.groupBy(shownFindings(inspection), ({ severity }) =>
     severity === 'failure' ? 'failures' : 'others',
   )
   return asText([
@@ -41,7 +42,7 @@ export function inspectionText(inspection: Inspection, colours: Colours): string
   ])
 }
 
-/** @param isStrict warnings count as failures */
+/** @param isStrict warnings and degraded add-ons count as failures */
 export function inspectionExitCode(
   { survives, findings, applications }: Inspection,
   isStrict: boolean,
@@ -49,7 +50,11 @@ export function inspectionExitCode(
 ): number {
   const { atRisk = [], unseen = [] } = (countsApplications && applications) || {}
   if (atRisk.some(({ accepted }) => !accepted)) return exitCodes.notReady
-  if (findings.some(({ severity }) => severity === 'failure' || (isStrict && severity === 'warning')))
+  if (
+    findings.some(
+      ({ severity }) => severity === 'failure' || (isStrict && ['degraded', 'warning'].includes(severity)),
+    )
+  )
     return exitCodes.notReady
   const isPartial = unseen.length > 0 || findings.some(({ check }) => check === 'access')
   return isPartial || Object.values(survives).includes('unknown') ? exitCodes.unknown : exitCodes.ok

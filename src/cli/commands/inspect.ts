@@ -49,7 +49,9 @@ export function registerInspect(program: CliCommand, cli: Cli): void {
     )
     .option('--assume-complete', 'with --from: what the dump lacks does not exist')
     .option('--exec', 'also query the etcd pod for its members, and kubelets for their endpoint')
-    .addOption(listOption('--assume-ha <hosts>', 'load balancers that you know to be highly available'))
+    .addOption(
+      listOption('--assume-ha <hosts>', 'load balancers, etcd or control-plane that you have checked'),
+    )
     .option('--no-zones', 'do not simulate zone outages')
     .addOption(listOption('-n, --namespace <names>', 'only the applications in these namespaces'))
     .option('--fail-on-applications', 'exit with 3 if an application stops')
@@ -59,7 +61,7 @@ export function registerInspect(program: CliCommand, cli: Cli): void {
         'failOnApplications',
       ]),
     )
-    .option('--strict', 'exit with 3 for warnings too')
+    .option('--strict', 'exit with 3 for warnings and degraded add-ons too')
     .option('--html <file>', 'also write the report as HTML')
     .option('--print-role', 'only print the ClusterRole that this command needs')
     .withOutput()

@@ -1,5 +1,6 @@
 import type { ApiSetting } from '../../kube/kubeadm/pod-clients.ts'
 import { orList } from '../../spec/nearest.ts'
+import { accessOf, installerOf } from './advice.ts'
 import { reportedKubeletHosts, reportedRoutes } from './agent-reports.ts'
 import { isLoopback } from './facts.ts'
 import { anyRemains, type Dependency, someOf } from './finding.ts'
@@ -23,7 +24,7 @@ export function clientDependencies(known: InspectionContext): Dependency[] {
     settings.map((setting): EndpointUse => ({ ...setting, name, nodes, remedy: remedyFor(setting, known) })),
   )
   const hidden = facts.clients.flatMap(({ name, nodes, hidden: why }): Dependency[] =>
-    why === undefined || layout.isManaged
+    why === undefined || layout.isManaged || layout.distribution === 'OpenShift'
       ? []
       : [
           {
@@ -32,6 +33,8 @@ export function clientDependencies(known: InspectionContext): Dependency[] {
             evidence: [why],
             remedy:
               "Check that it uses a load balancer and not one master's address. Restart its pods after a change.",
+            name: name.replace(/.*\//, ''),
+            ...(why.endsWith('not in the dump') && facts.gaps.length > 0 && { partOf: 'access' }),
             suspects: layout.all,
           },
         ],
@@ -59,8 +62,8 @@ export function clientDependencies(known: InspectionContext): Dependency[] {
   ]
 }
 
-const convert = ({ layout }: InspectionContext): string =>
-  layout.distribution ? '' : ' (`holdfast host convert` does that)'
+const convert = ({ facts, layout }: InspectionContext): string =>
+  installerOf(facts, layout) === 'kubeadm' ? ' (`holdfast host convert` does that)' : ''
 
 const remedyFor = ({ where }: ApiSetting, known: InspectionContext): string =>
   where === 'the ConfigMap kube-proxy'
@@ -94,7 +97,7 @@ function dependenciesOf(uses: readonly EndpointUse[], known: InspectionContext):
     ]
   const direct = routes.filter((route) => route.kind === 'nodes')
   const targets = direct.flatMap(({ nodes }) => nodes)
-  const isReached = anyRemains(targets.filter(known.layout.isReady))
+  const isReached = anyRemains(targets.filter(known.layout.isUp))
   return uses.map(({ name, nodes, where, remedy }) => ({
     check: 'api-endpoint',
     title: `${name} ${onNodes(nodes, known)} reaches the API only through ${someOf(targets)} (${hosts.join(', ')})`,
@@ -102,8 +105,7 @@ function dependenciesOf(uses: readonly EndpointUse[], known: InspectionContext):
     remedy: hosts.some((host) => known.facts.vips.some(({ address }) => address === host))
       ? 'Run kube-vip on every master.'
       : (direct[0]?.remedy ?? remedy),
-    holds: (isLost) =>
-      isReached(isLost) || nodes.every((node) => isLost(node) || !known.layout.isReady(node)),
+    holds: (isLost) => isReached(isLost) || nodes.every((node) => isLost(node) || !known.layout.isUp(node)),
   }))
 }
 
@@ -130,7 +132,7 @@ function kubeletsOf(known: InspectionContext): { uses: EndpointUse[]; doubts: De
   ]
   const isLocal = usesLocalBalancer(known)
   const unseen = layout.all.filter(
-    (node) => layout.isReady(node) && !facts.kubeletHosts.has(node) && !reported.has(node) && !isLocal(node),
+    (node) => layout.isUp(node) && !facts.kubeletHosts.has(node) && !reported.has(node) && !isLocal(node),
   )
   if (unseen.length === 0) return { uses: seen, doubts: [] }
   const { endpoint, hasHoldfastRoutes } = facts.kubeadm ?? {}
@@ -144,10 +146,11 @@ function kubeletsOf(known: InspectionContext): { uses: EndpointUse[]; doubts: De
       : []
   const doubt: Dependency = {
     check: 'kubelet-endpoint',
-    title: `Cannot determine the API endpoint of kubelet ${onNodes(unseen, known)} with this kubeconfig${facts.hasAsked ? '' : ' (--exec queries the kubelets)'}`,
+    title: `Cannot determine the API endpoint of kubelet ${onNodes(unseen, known)} ${accessOf(facts, 'the kubelets')}`,
     evidence: ['A kubelet keeps the endpoint it joined with, even if a load balancer is added later'],
     remedy: "Check `server` in each kubelet's kubeconfig, usually /etc/kubernetes/kubelet.conf.",
-    suspects: facts.joinHost ? layout.masters : layout.all,
+    name: 'kubelet',
+    suspects: facts.joinHost || layout.possibleMasters.length === 0 ? layout.masters : layout.all,
   }
   return { uses: [...seen, ...joined], doubts: [doubt] }
 }

@@ -1,4 +1,5 @@
 import { andList } from '../../spec/nearest.ts'
+import { adviceFor } from './advice.ts'
 import { controlPlaneComponents, type Facts } from './facts.ts'
 import { anyRemains, type Dependency, someOf } from './finding.ts'
 import type { Layout } from './layout.ts'
@@ -14,15 +15,16 @@ export function instancesOf(
   if (layout.distribution !== 'k3s')
     return layout
       .podsOf(component)
-      .map(({ node, isReady }) => ({ node, works: isReady && layout.isReady(node) }))
+      .map(({ node, isReady }) => ({ node, works: isReady && layout.isUp(node) }))
   return nodes
     .filter(({ roles, disabled }) => roles.includes('control-plane') && !disabled.includes(component))
-    .map(({ name, isReady }) => ({ node: name, works: isReady }))
+    .map(({ name, isUp }) => ({ node: name, works: isUp }))
 }
 
 /** One apiserver, one controller-manager and one scheduler must remain. Pure. */
 export function controlPlaneDependencies(facts: Facts, layout: Layout): Dependency[] {
   if (layout.isManaged) return []
+  const advice = adviceFor(facts, layout)
   const groups = Map.groupBy(controlPlaneComponents, (component) =>
     JSON.stringify(instancesOf(component, facts, layout)),
   )
@@ -34,9 +36,9 @@ export function controlPlaneDependencies(facts: Facts, layout: Layout): Dependen
         check: 'control-plane',
         title: `Cannot determine where ${subject} ${components.length > 1 ? 'run' : 'runs'}`,
         evidence: ['No matching static pod was found, and no known provider manages the control plane'],
-        remedy: 'Check that each component runs on at least two machines in different zones.',
-        // Without role labels, as on MicroK8s, any node may be a master.
-        suspects: layout.masters.length > 0 ? layout.masters : layout.all,
+        remedy: advice.checkControlPlane,
+        name: 'control-plane',
+        suspects: layout.possibleMasters,
         isAnywhere: true,
       }
     const working = places.filter(({ works }) => works).map(({ node }) => node)
@@ -52,8 +54,8 @@ export function controlPlaneDependencies(facts: Facts, layout: Layout): Dependen
       ],
       remedy:
         broken.length > 0
-          ? 'Repair those masters; `kubectl -n kube-system get pods -o wide` shows their pods.'
-          : `Run three masters in different zones${layout.distribution ? '' : ', with `kubeadm join --control-plane` (`holdfast host convert` does that)'}.`,
+          ? 'Repair those masters; `kubectl get pods -A -o wide` shows their pods.'
+          : advice.addMasters,
       holds: anyRemains(working),
     }
   })

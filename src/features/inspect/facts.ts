@@ -12,8 +12,10 @@ export interface Facts {
   staticPods: StaticPodFacts[]
   /** The nodes of the Ready CoreDNS pods. Undefined if the cluster has no CoreDNS pods at all. */
   dnsNodes: string[] | undefined
-  /** The Ready kube-vip pods that serve a control plane VIP. */
-  vips: { address: string; node: string }[]
+  /** The number of CoreDNS pods, Ready or not. */
+  dnsPods: number
+  /** The kube-vip pods that serve a control plane VIP. */
+  vips: { address: string; node: string; isReady: boolean }[]
   clients: Client[]
   /** From kubeadm-config. */
   kubeadm: { endpoint: string | undefined; hasHoldfastRoutes: boolean } | undefined
@@ -48,6 +50,12 @@ export interface NodeFacts {
   /** From the node-role labels. k3s and RKE2 use `etcd`. */
   roles: ('control-plane' | 'etcd')[]
   isReady: boolean
+  /** Its kubelet still reports on its pods. A node can be up but not Ready, for example without a pod network. */
+  isUp: boolean
+  /** From its `Ready` condition. */
+  reason: string
+  /** Its cloud reports that it is in no availability zone. */
+  isNonZonal: boolean
   /** It is neither cordoned nor tainted. */
   isOpen: boolean
   /** Includes hostnames. */
@@ -59,6 +67,8 @@ export interface NodeFacts {
   isVoter: boolean | undefined
   /** The components disabled on this k3s node. */
   disabled: string[]
+  /** What this k3s server uses instead of embedded etcd. */
+  datastore: 'SQLite' | 'external' | undefined
   /** From Holdfast's agent. */
   report?: NodeReport | undefined
 }
@@ -72,6 +82,8 @@ export interface StaticPodFacts {
   node: string
   container: string
   isReady: boolean
+  /** It has kubeadm's annotations. */
+  isKubeadm: boolean
   /** The image tag. */
   version: string
   flags: Flag[]
@@ -92,6 +104,8 @@ export interface Callee {
   kind: 'webhook' | 'aggregated API'
   /** The webhooks or APIs that share this Service or host. */
   names: string[]
+  /** What the webhooks match, such as `pods`, `deployments.apps` or `*.*`. */
+  resources: string[]
   /** `NAMESPACE/NAME`. */
   service?: string
   /** The ready endpoints, identified by node name where possible. */

@@ -77,7 +77,7 @@ export async function gather(source: Source, { exec }: { exec: boolean }): Promi
   const apiserver = pods.staticPods.find(({ component }) => component === 'kube-apiserver')
   const port = Number((apiserver && flagOf(apiserver, 'secure-port')) ?? ports.apiserver)
   const layout = layoutOf({ version: source.version, nodes, staticPods: pods.staticPods })
-  const etcdPod = pods.staticPods.find((pod) => isQueryable(pod) && layout.isReady(pod.node))
+  const etcdPod = pods.staticPods.find((pod) => isQueryable(pod) && layout.isUp(pod.node))
 
   const [clients, callees = [], members, kubeletHosts = new Map<string, string>()] = await Promise.all([
     Promise.all([...pods.clients.values()].map((client) => readClients(source, client, port))),
@@ -85,7 +85,7 @@ export async function gather(source: Source, { exec }: { exec: boolean }): Promi
     exec && etcdPod ? wanted('the etcd member list', () => queryEtcd(source, etcdPod)) : undefined,
     exec && !layout.routesKubelets
       ? wanted("the kubelets' metrics", () =>
-          queryKubelets(source, nodes.map(({ name }) => name).filter(layout.isReady)),
+          queryKubelets(source, nodes.map(({ name }) => name).filter(layout.isUp)),
         )
       : undefined,
   ])

@@ -29,6 +29,7 @@ export async function inspectCluster(options: InspectOptions): Promise<Inspectio
     ...options,
     // On EKS, the cluster name is an ARN.
     cluster: context.cluster.replace(/^arn:.*\//, '').replace(new RegExp(`^${kubeconfigEntryName('')}`), ''),
+    server: hostOf(context.server),
     nowMs: Date.now(),
     assumed: options.assumed.map((host) => hostOf(host) || host),
   })

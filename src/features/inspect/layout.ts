@@ -13,7 +13,11 @@ export interface Layout {
   all: string[]
   /** The nodes that run etcd or a control plane component. */
   masters: string[]
+  /** The masters, or all nodes if the distribution may run its control plane on unlabelled ones. */
+  possibleMasters: string[]
   isMaster(node: string): boolean
+  /** Whether its static pods can work, which does not require it to be Ready. */
+  isUp(node: string): boolean
   isReady(node: string): boolean
   /** The node that has this address or name. */
   ownerOf(host: string): string | undefined
@@ -22,9 +26,13 @@ export interface Layout {
 
 /**
  * k3s and RKE2 agents embed a load balancer that tracks the `kubernetes` Service (pkg/agent/proxy in k3s). kops points
- * api.internal.CLUSTER at all masters. Holdfast's clouds have an external load balancer.
+ * api.internal.CLUSTER at all masters. Holdfast's clouds and OpenShift have a load balancer. A vcluster's kubelets
+ * belong to its host cluster.
  */
-const routing = ['k3s', 'RKE2', 'kops', 'Holdfast']
+const routing = ['k3s', 'RKE2', 'kops', 'Holdfast', 'OpenShift', 'vcluster']
+
+/** These label every node that runs the control plane. */
+const labelling = ['k0s', 'k3s', 'RKE2', 'Talos', 'OpenShift']
 
 /** Pure. */
 export function layoutOf({
@@ -38,18 +46,22 @@ export function layoutOf({
     ...staticPods.filter(({ component }) => component !== 'balancer').map(({ node }) => node),
   ])
   const ready = new Set(nodes.filter(({ isReady }) => isReady).map(({ name }) => name))
+  const up = new Set(nodes.filter(({ isUp }) => isUp).map(({ name }) => name))
   const owners = ownersOf(nodes, staticPods)
   // EKS Anywhere and Google Distributed Cloud use the same version suffixes, but run their own masters.
   const provider = masters.size === 0 ? providerOf(version, nodes) : undefined
   const maker = nodes.find((node) => node.maker && !(node.maker in providerLabels))?.maker
   const distribution = provider ?? maker ?? (pods.has('balancer') ? 'Kubespray' : undefined)
+  const isLabelled = masters.size > 0 || labelling.includes(distribution ?? '')
   return {
     distribution,
     isManaged: provider !== undefined,
     routesKubelets: provider !== undefined || routing.includes(distribution ?? ''),
     all: nodes.map(({ name }) => name),
     masters: nodes.map(({ name }) => name).filter((name) => masters.has(name)),
+    possibleMasters: nodes.map(({ name }) => name).filter((name) => !isLabelled || masters.has(name)),
     isMaster: (node) => masters.has(node),
+    isUp: (node) => up.has(node),
     isReady: (node) => ready.has(node),
     ownerOf: (host) => owners.get(host) ?? (isIP(host) ? undefined : owners.get(host.split('.')[0] ?? '')),
     podsOf: (component) => pods.get(component) ?? [],

@@ -5,6 +5,7 @@ import {
   condition,
   type EndpointSlice,
   type Service,
+  type Webhook,
   type WebhookConfiguration,
 } from '../../kube/api/objects.ts'
 import { type Callee, hostOf } from './facts.ts'
@@ -16,6 +17,7 @@ export interface Call {
   name: string
   service?: { namespace: string; name: string } | undefined
   host?: string
+  resources?: string[]
   /** PEM. */
   authority: string
   whyDown?: string | undefined
@@ -23,6 +25,11 @@ export interface Call {
 
 const maxConcurrentRequests = 8
 const decoded = (bundle = ''): string => Buffer.from(bundle, 'base64').toString()
+
+const resourcesOf = (rules: NonNullable<Webhook['rules']>): string[] =>
+  rules.flatMap(({ apiGroups = [''], resources = [] }) =>
+    apiGroups.flatMap((group) => resources.map((resource) => (group ? `${resource}.${group}` : resource))),
+  )
 
 /** Lists the webhooks that fail closed. A webhook without rules is never called. */
 export async function listWebhooks(source: Source): Promise<Call[]> {
@@ -32,7 +39,14 @@ export async function listWebhooks(source: Source): Promise<Call[]> {
       for (const { name, failurePolicy, rules = [], clientConfig } of webhooks) {
         if (failurePolicy === 'Ignore' || rules.length === 0) continue
         const { service, url = '', caBundle } = clientConfig ?? {}
-        calls.push({ kind: 'webhook', name, service, host: hostOf(url), authority: decoded(caBundle) })
+        calls.push({
+          kind: 'webhook',
+          name,
+          service,
+          host: hostOf(url),
+          resources: resourcesOf(rules),
+          authority: decoded(caBundle),
+        })
       }
     })
     return calls
@@ -67,10 +81,11 @@ export function readCallees(source: Source, calls: readonly Call[]): Promise<Cal
   return mapLimit([...groups.values()], maxConcurrentRequests, async (some) => {
     const [{ kind, service, host = '' }] = some as [Call]
     const names = [...new Set(some.map(({ name }) => name))]
-    if (!service) return { kind, names, endpoints: [{ host }] }
+    const resources = [...new Set(some.flatMap((call) => call.resources ?? []))]
+    if (!service) return { kind, names, resources, endpoints: [{ host }] }
     const endpoints = await readEndpoints(source, service)
     const whyDown = some.find((call) => call.whyDown)?.whyDown
-    return { kind, names, service: `${service.namespace}/${service.name}`, endpoints, whyDown }
+    return { kind, names, resources, service: `${service.namespace}/${service.name}`, endpoints, whyDown }
   })
 }
 

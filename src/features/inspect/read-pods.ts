@@ -11,24 +11,35 @@ export interface ClientPods {
   pods: { node: string; startedAt: string }[]
 }
 
-export interface PodFacts extends Pick<Facts, 'staticPods' | 'dnsNodes' | 'vips'> {
+export interface PodFacts extends Pick<Facts, 'staticPods' | 'dnsNodes' | 'dnsPods' | 'vips'> {
   clients: Map<string, ClientPods>
 }
 
-export const noPods = (): PodFacts => ({ staticPods: [], dnsNodes: undefined, vips: [], clients: new Map() })
+export const noPods = (): PodFacts => ({
+  staticPods: [],
+  dnsNodes: undefined,
+  dnsPods: 0,
+  vips: [],
+  clients: new Map(),
+})
 
 /** Records the relevant facts about a pod. Most pods have none. */
 export function addPod(facts: PodFacts, pod: Pod): void {
   const node = pod.spec?.nodeName ?? ''
-  const isDns = pod.metadata?.namespace === 'kube-system' && pod.metadata.labels?.['k8s-app'] === 'kube-dns'
+  const isDns = isDnsPod(pod)
   const serves = isReady(pod) && !hasEnded(pod)
   if (isDns) facts.dnsNodes = [...(facts.dnsNodes ?? []), ...(serves ? [node] : [])]
+  if (isDns && !hasEnded(pod)) facts.dnsPods += 1
   const staticPod = staticPodOf(pod)
   if (staticPod) facts.staticPods.push(staticPod)
-  const address = serves && vipOf(pod)
-  if (address) facts.vips.push({ address, node })
+  const address = node && vipOf(pod)
+  if (address) facts.vips.push({ address, node, isReady: serves })
   if (node && !hasEnded(pod) && (isDns || isKubeProxy(pod) || isPodNetwork(pod))) addClient(facts, pod, node)
 }
+
+const isDnsPod = ({ metadata: { namespace, labels } = {} }: Pod): boolean =>
+  (namespace === 'kube-system' && labels?.['k8s-app'] === 'kube-dns') ||
+  (namespace === 'openshift-dns' && labels?.['dns.operator.openshift.io/daemonset-dns'] === 'default')
 
 const isMirror = ({ metadata }: Pod): boolean =>
   'kubernetes.io/config.mirror' in (metadata?.annotations ?? {})
@@ -41,9 +52,10 @@ const staticName = ({ metadata, spec }: Pod): string =>
 const etcdNames = ['etcd', 'etcd-main', 'etcd-manager-main']
 
 function componentOf(pod: Pod): StaticPodFacts['component'] | undefined {
-  if (pod.metadata?.namespace !== 'kube-system' || !isMirror(pod)) return undefined
-  if (['kube-nginx', 'kube-haproxy'].includes(pod.metadata.labels?.['k8s-app'] ?? '')) return 'balancer'
-  const name = staticName(pod)
+  if (!/^(kube-system$|openshift-(etcd$|kube-))/.test(pod.metadata?.namespace ?? '') || !isMirror(pod))
+    return undefined
+  if (['kube-nginx', 'kube-haproxy'].includes(pod.metadata?.labels?.['k8s-app'] ?? '')) return 'balancer'
+  const name = staticName(pod).replace(/^openshift-/, '')
   return etcdNames.includes(name) ? 'etcd' : controlPlaneComponents.find((one) => one === name)
 }
 
@@ -58,7 +70,11 @@ function staticPodOf(pod: Pod): StaticPodFacts | undefined {
     container: container.name ?? '',
     isReady: isReady(pod),
     version: /:([^:/@]+)(@.*)?$/.exec(container.image?.replace(/^[^:]*@.*/, '') ?? '')?.[1] ?? '',
-    flags: flagsOf(container),
+    isKubeadm: Object.keys(pod.metadata?.annotations ?? {}).some((key) =>
+      key.startsWith('kubeadm.kubernetes.io/'),
+    ),
+    // OpenShift starts each component from a shell script.
+    flags: pod.metadata?.namespace === 'kube-system' ? flagsOf(container) : [],
   }
 }
 

@@ -1,9 +1,13 @@
 import { timestamp } from '../../base/time-limit.ts'
+import { addressFindings } from './addresses.ts'
+import { adviceFor, installerOf } from './advice.ts'
 import { withCurrentReports } from './agent-reports.ts'
 import { clientDependencies } from './api-clients.ts'
 import { applicationsOf } from './applications/applications.ts'
 import type { Applications } from './applications/outcome.ts'
 import type { ApplicationFacts, ApplicationOptions } from './applications/read.ts'
+import { withAssumptions } from './assumptions.ts'
+import { groupByCause } from './causes.ts'
 import { controlPlaneDependencies, instancesOf } from './control-plane.ts'
 import { driftFindings } from './drift.ts'
 import { dumpGapText, dumpNote } from './dump/findings.ts'
@@ -45,17 +49,19 @@ export interface InspectedNode {
 export interface ReportOptions extends ApplicationOptions {
   cluster: string
   nowMs: number
-  /** Hosts passed to `--assume-ha`. */
+  /** The host in the kubeconfig. */
+  server?: string | undefined
+  /** Hosts and components passed to `--assume-ha`. */
   assumed: readonly string[]
   withZones: boolean
 }
 
-const severities: Finding['severity'][] = ['failure', 'warning', 'unknown', 'note']
+const severities: Finding['severity'][] = ['failure', 'degraded', 'warning', 'unknown', 'note']
 
 /** Pure. */
 export function inspectionOf(
   gathered: Facts & { applications?: ApplicationFacts },
-  { cluster, nowMs, assumed, withZones, namespaces = [] }: ReportOptions,
+  { cluster, nowMs, server, assumed, withZones, namespaces = [] }: ReportOptions,
 ): Inspection {
   const facts = withCurrentReports(gathered, nowMs)
   const layout = layoutOf(facts)
@@ -64,7 +70,7 @@ export function inspectionOf(
   const seesNodes = facts.nodes.length > 0 && !facts.gaps.some(({ what }) => what === 'pods')
   const dependencies = [
     ...gapDependencies(known),
-    ...(seesNodes ? dependenciesOf(known) : []),
+    ...(seesNodes ? withAssumptions(dependenciesOf(known), known) : []),
     ...(withZones ? unlabelled(known) : []),
   ]
   const simulation = simulate(dependencies, facts.nodes, zoneNames)
@@ -86,23 +92,29 @@ export function inspectionOf(
   const findings = [
     ...simulation.findings,
     ...calleeFindings(known),
+    ...addressFindings(known, server),
     ...(seesNodes ? etcdFindings(facts, layout) : []),
     ...driftFindings(facts, layout),
     ...riskFindings(facts, layout, nowMs),
     ...notes(known),
     ...(facts.dumpCommand ? [dumpNote(nowMs)] : []),
   ]
+  const grouped = groupByCause(findings, known)
+  const distribution = installerOf(facts, layout)
   return {
     cluster,
     at: timestamp(nowMs),
     version: facts.version,
-    ...((layout.distribution ?? facts.kubeadm) && { distribution: layout.distribution ?? 'kubeadm' }),
+    ...(distribution && { distribution }),
     survives: {
       worker: verdictOf(ofRole('worker'), nodes.length > 0 ? 'none' : 'unknown'),
-      master: verdictOf(ofRole('master'), layout.isManaged ? 'provider' : 'unknown'),
+      master: verdictOf(
+        ofRole('master'),
+        layout.isManaged ? 'provider' : seesNodes ? outsideVerdict(findings) : 'unknown',
+      ),
       zone: verdictOf(zones, withZones ? 'unknown' : 'none'),
     },
-    findings: severities.flatMap((severity) => findings.filter((one) => one.severity === severity)),
+    findings: severities.flatMap((severity) => grouped.filter((one) => one.severity === severity)),
     nodes,
     zones,
     ...(gathered.applications && {
@@ -115,6 +127,10 @@ export function inspectionOf(
     }),
   }
 }
+
+/** The loss of a master that is not a node cannot be simulated, so only `--assume-ha` makes it a yes. */
+const outsideVerdict = (findings: readonly Finding[]): Survives =>
+  findings.some(({ check }) => ['control-plane', 'api-endpoint'].includes(check)) ? 'unknown' : 'yes'
 
 const dependenciesOf = (known: InspectionContext): Dependency[] => [
   ...etcdDependencies(known.facts, known.layout),
@@ -147,15 +163,27 @@ function gapDependencies({ facts, layout }: InspectionContext): UnverifiedDepend
   return [...doubts, { check: 'workers', ...empty, suspects: [] }]
 }
 
-function unlabelled({ facts }: InspectionContext): UnverifiedDependency[] {
-  const names = facts.nodes.filter(({ zone }) => !zone).map(({ name }) => name)
-  if (names.length === 0) return []
+function unlabelled({ facts, layout }: InspectionContext): UnverifiedDependency[] {
+  const nodes = facts.nodes.filter(({ zone }) => !zone)
+  if (nodes.length === 0) return []
+  const names = someOf(nodes.map(({ name }) => name))
+  const isNonZonal = nodes.every((node) => node.isNonZonal)
   return [
     {
       check: 'zones',
-      title: `Cannot determine the zone of ${names.length === facts.nodes.length ? 'any node' : someOf(names)}`,
-      evidence: ['The topology.kubernetes.io/zone label is missing or does not identify a zone'],
-      remedy: 'Label each node with its zone, room or rack. If you have only one, add --no-zones.',
+      title: isNonZonal
+        ? `These nodes are in no availability zone: ${names}`
+        : `Cannot determine the zone of ${nodes.length === facts.nodes.length ? 'any node' : names}`,
+      evidence: [
+        isNonZonal
+          ? 'Azure reports only their fault domains, which may all be in one data center'
+          : 'The topology.kubernetes.io/zone label is missing or does not identify a zone',
+      ],
+      // Where the cloud sets the label, adding it by hand would only produce a false yes.
+      remedy:
+        isNonZonal || layout.isManaged
+          ? adviceFor(facts, layout).addZones
+          : 'Label each node with its zone, room or rack. If you have only one, add --no-zones.',
       suspects: [],
       isAnywhere: true,
     },
@@ -174,7 +202,7 @@ function notes({ facts, layout, assumed }: InspectionContext): Finding[] {
   const vouched = finding('note', {
     check: 'assumed',
     title: `Assumed to be highly available: ${assumed.join(', ')}`,
-    evidence: ["From --assume-ha. It does not apply to a node's own address"],
+    evidence: ['From --assume-ha. It only settles unknown results, and never hides a failure'],
     remedy: 'Test that by stopping one of its machines.',
   })
   return [...(layout.isManaged ? [managed] : []), ...(assumed.length > 0 ? [vouched] : [])]

@@ -1,16 +1,19 @@
 import { compareVersions, minorOf, versionNumbers } from '../../spec/kubernetes-version.ts'
+import { adviceFor } from './advice.ts'
 import type { Facts, FoundCertificate } from './facts.ts'
 import { type Finding, finding, someOf } from './finding.ts'
 import type { Layout } from './layout.ts'
 
 /** What will cause trouble later, whether or not a machine fails. Pure. */
 export const riskFindings = (facts: Facts, layout: Layout, nowMs: number): Finding[] => [
-  ...facts.certificates.flatMap((certificate) => expiry(certificate, layout, nowMs)),
+  ...facts.certificates.flatMap((certificate) =>
+    expiry(certificate, adviceFor(facts, layout).renewCertificates, nowMs),
+  ),
   ...notReady(facts),
   ...blockingBudgets(facts),
   ...removedApis(facts),
   ...endOfLife(facts, layout, nowMs),
-  ...(layout.isManaged ? [] : [otherCertificates(layout)]),
+  ...(layout.isManaged ? [] : [otherCertificates(adviceFor(facts, layout).checkCertificates)]),
 ]
 
 const dayMs = 86_400_000
@@ -19,23 +22,9 @@ const noticeDays = { leaf: 30, authority: 180 }
 const noticeShare = 0.2
 const dateOf = (ms: number): string => new Date(ms).toISOString().slice(0, 10)
 
-const certificateCommands: Record<string, [check: string, renew: string]> = {
-  k3s: ['`k3s certificate check`', 'run `k3s certificate rotate`'],
-  RKE2: ['`rke2 certificate check`', 'run `rke2 certificate rotate`'],
-  kops: ['`kops get keypairs`', 'replace it with `kops rolling-update cluster --force`'],
-  Talos: ['`talosctl get KubernetesDynamicCerts -o yaml`', 'reboot it'],
-  Holdfast: ['`holdfast certs list`', 'run `holdfast certs renew`'],
-}
-
-const commandsOf = ({ distribution = '' }: Layout): [check: string, renew: string] =>
-  certificateCommands[distribution] ?? [
-    '`kubeadm certs check-expiration`',
-    'run `kubeadm certs renew all` and restart the control plane',
-  ]
-
 function expiry(
   { kind, title, notBefore, notAfter }: FoundCertificate,
-  layout: Layout,
+  renewal: string,
   nowMs: number,
 ): Finding[] {
   const leftMs = notAfter.getTime() - nowMs
@@ -43,9 +32,7 @@ function expiry(
   const days = kind === 'authority' ? noticeDays.authority : noticeDays.leaf
   if (leftMs > Math.min(days * dayMs, lifeMs * noticeShare)) return []
   const remedies = {
-    serving: layout.isManaged
-      ? 'Ask your provider to renew it.'
-      : `On each master, ${commandsOf(layout)[1]}.`,
+    serving: renewal,
     authority:
       'Rotate the CA as your distribution or provider describes. That affects every node and client.',
     client: 'Get a new kubeconfig.',
@@ -65,25 +52,35 @@ function expiry(
   ]
 }
 
-const otherCertificates = (layout: Layout): Finding =>
+const otherCertificates = (remedy: string): Finding =>
   finding('unknown', {
     check: 'certificate',
     title: 'Cannot check the certificates stored on the nodes',
     evidence: [
       "Only the CAs, this kubeconfig's certificate and the responding server's certificate were checked",
     ],
-    remedy: `Check the others with ${commandsOf(layout)[0]}.`,
+    remedy,
   })
 
+const maxReasons = 4
+
 function notReady({ nodes }: Facts): Finding[] {
-  const names = nodes.filter(({ isReady }) => !isReady).map(({ name }) => name)
-  if (names.length === 0) return []
+  const broken = nodes.filter(({ isReady }) => !isReady)
+  if (broken.length === 0) return []
+  const namesOf = (some: typeof nodes): string => someOf(some.map(({ name }) => name))
+  const reasons = [...Map.groupBy(broken, ({ reason }) => reason)].flatMap(([reason, some]) =>
+    reason ? [`${namesOf(some)}: ${reason}`] : [],
+  )
+  const up = broken.filter(({ isUp }) => isUp)
   return [
     finding('warning', {
       check: 'not-ready',
-      title: `Not ready: ${someOf(names)}`,
-      evidence: ['The simulation treats their pods as already lost'],
-      remedy: 'Repair or delete them; `kubectl describe node NAME` shows the reason.',
+      title: `Not ready: ${namesOf(broken)}`,
+      evidence: [
+        ...reasons.slice(0, maxReasons),
+        `The simulation treats their pods as already lost${up.length > 0 ? `, except for ready static pods on ${namesOf(up)}` : ''}`,
+      ],
+      remedy: 'Repair them; `kubectl describe node NAME` shows the details.',
     }),
   ]
 }

@@ -23,13 +23,16 @@ export function routeTo(host: string, users: readonly string[], known: Inspectio
   const { facts, layout, assumed } = known
   if (facts.serviceAddresses.includes(host) || /^kubernetes\.default(\.svc(\..*)?)?$/.test(host))
     return balanced
-  const carriers = facts.vips.filter(({ address }) => address === host).map(({ node }) => node)
+  const carriers = facts.vips
+    .filter(({ address, isReady }) => isReady && address === host)
+    .map(({ node }) => node)
   if (carriers.length > 0)
     return { kind: 'nodes', nodes: carriers, evidence: 'kube-vip serves the VIP there' }
   const isEndpoint = host === facts.kubeadm?.endpoint
   if (isEndpoint && facts.kubeadm?.hasHoldfastRoutes)
     return assumed.includes(host) ? balanced : holdfastRoute(host, known)
   if (layout.distribution === 'kops' && host.startsWith('api.internal.')) return balanced
+  if (layout.distribution === 'OpenShift' && host.startsWith('api-int.')) return balanced
   const owner = layout.ownerOf(host)
   if (owner) return { kind: 'nodes', nodes: [owner] }
   if (assumed.includes(host) || layout.isManaged || (layout.distribution === 'Holdfast' && isEndpoint))
@@ -41,7 +44,9 @@ export function routeTo(host: string, users: readonly string[], known: Inspectio
   if (routes.length > 0 && routes.every((route) => route.kind === 'nodes'))
     return { kind: 'nodes', nodes: routes.flatMap(({ nodes }) => nodes), evidence: dns }
   const evidence = `${addresses.length > 0 ? `${dns}. ` : ''}No node reports this address. It may be a load balancer, or one machine's secondary address`
-  return { kind: 'unknown', evidence, suspects: layout.all, isAnywhere: true }
+  // The endpoint of a control plane outside the cluster exists before any node joins.
+  const suspects = layout.possibleMasters.length > 0 ? layout.all : []
+  return { kind: 'unknown', evidence, suspects, isAnywhere: true }
 }
 
 /** Loopback is the local apiserver on a master. On a worker it is a proxy, which only some distributions update. */

@@ -18,8 +18,8 @@ export function simulate(
   const names = nodes.map(({ name }) => name)
   const zoneOf = new Map(nodes.map(({ name, zone }) => [name, zone]))
   const findings = dependencies.flatMap((dependency): Finding[] => {
-    const { check, title, evidence, remedy } = dependency
-    const text = { check, title, evidence, remedy }
+    const { check, title, evidence, remedy, partOf } = dependency
+    const text = { check, title, evidence, remedy, ...(partOf && { partOf }) }
     if ('suspects' in dependency) {
       const suspects = new Set(dependency.suspects)
       const theirZones = new Set(dependency.suspects.map((node) => zoneOf.get(node)))
@@ -32,7 +32,11 @@ export function simulate(
       nodes: names.filter((name) => !dependency.holds((node) => node === name)),
       zones: zones.filter((zone) => !dependency.holds((node) => zoneOf.get(node) === zone)),
     }
-    return fatal.nodes.length + fatal.zones.length > 0 ? [{ severity: 'failure', ...text, ...fatal }] : []
+    if (fatal.nodes.length + fatal.zones.length === 0) return []
+    const down = !dependency.holds(() => false)
+    return [
+      { severity: dependency.isAddOn ? 'degraded' : 'failure', ...text, ...fatal, ...(down && { down }) },
+    ]
   })
   const judge = (kind: 'nodes' | 'zones'): ((name: string) => Survives) => {
     const [fatal, doubted] = (['failure', 'unknown'] as const).map(

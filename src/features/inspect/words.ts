@@ -14,6 +14,7 @@ export const verdictWords: Record<Verdict, string> = {
 
 export const marks: Record<Finding['severity'], string> = {
   failure: '✗',
+  degraded: '~',
   warning: '!',
   unknown: '?',
   note: 'i',
@@ -30,11 +31,21 @@ export const summaryOf = ({ distribution, version, nodes, zones }: Inspection): 
     .filter(Boolean)
     .join(' · ')
 
+/** One finding for each cause. */
+export const shownFindings = ({ findings }: Inspection): Finding[] => findings.filter(({ partOf }) => !partOf)
+
 /** The losses that trigger a finding, followed by its evidence. */
-export function detailsOf({ severity, nodes, zones, evidence }: Finding, inspection: Inspection): string[] {
-  if (severity !== 'failure' || nodes.length + zones.length === 0) return evidence
+export function detailsOf(
+  { severity, nodes, zones, evidence, down }: Finding,
+  inspection: Inspection,
+): string[] {
+  if (!['failure', 'degraded'].includes(severity) || down || nodes.length + zones.length === 0)
+    return evidence
   if (nodes.length > 1 && nodes.length === inspection.nodes.length)
     return ['Fails with any loss', ...evidence]
   const losses = [someOf(nodes, orList), zones.length > 0 && `zone ${someOf(zones, orList)}`].filter(Boolean)
-  return [`Fails with the loss of ${losses.join(', or of ')}`, ...evidence]
+  return [
+    `${severity === 'degraded' ? 'The cluster is degraded by' : 'Fails with'} the loss of ${losses.join(', or of ')}`,
+    ...evidence,
+  ]
 }

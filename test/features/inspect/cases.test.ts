@@ -18,6 +18,8 @@ interface Case extends Described {
   exec?: boolean
   assume?: string[]
   zones?: boolean
+  /** The host in the kubeconfig. */
+  server?: string
   /** Parts of the paths that are refused. */
   forbidden?: string[]
   resolved?: Record<string, string[]>
@@ -64,6 +66,7 @@ async function inspect(given: Case) {
   return inspectionOf(facts, {
     cluster: 'shop',
     nowMs: Date.parse('2026-12-01'),
+    server: given.server,
     assumed: assume,
     withZones: zones,
   })
@@ -78,6 +81,41 @@ test.each(transcripts(folder))('$name', async (transcript) => {
   const actual = `${shown}exit code ${inspectionExitCode(inspection, false)}\n`
   expect(actual).toBe(answerOf(folder, transcript, actual))
 })
+
+test('scripts still find the checks that one cause explains', async () => {
+  const { findings } = await inspect({ cluster: 'kubeadm', nodes: 'master-1:a worker-1:b worker-2:c' })
+
+  expect(findings.filter(({ severity }) => severity === 'failure')).toMatchObject([
+    { check: 'one-master', nodes: ['master-1'], zones: ['a'] },
+    { check: 'etcd-quorum', nodes: ['master-1'], partOf: 'one-master' },
+    { check: 'control-plane', nodes: ['master-1'], partOf: 'one-master' },
+  ])
+})
+
+test.each([
+  ['', 'pods', 'no'],
+  ['', 'pods/binding', 'no'],
+  ['*', 'nodes', 'no'],
+  ['', '*', 'no'],
+  ['*', '*/*', 'no'],
+  ['coordination.k8s.io', '*', 'no'],
+  ['*', 'leases', 'no'],
+  ['', 'pods/exec', 'yes'],
+  ['cert-manager.io', '*/*', 'yes'],
+  ['longhorn.io', 'nodes', 'yes'],
+  ['networking.k8s.io', 'ingresses', 'yes'],
+])(
+  'the verdict with one webhook pod for group "%s" and resource %s is %s',
+  async (group, resource, verdict) => {
+    const fields = { rules: [{ apiGroups: [group], resources: [resource] }] }
+
+    const report = await inspect({ cluster: 'k3s', webhooks: [{ name: 'policy', on: ['worker-1'], fields }] })
+
+    expect(report.survives.worker).toBe(verdict)
+    expect(inspectionExitCode(report, false)).toBe(verdict === 'yes' ? 0 : 3)
+    expect(inspectionExitCode(report, true)).toBe(3)
+  },
+)
 
 test('whatever is forbidden, a loss that breaks the cluster is never called harmless', async () => {
   const all = ['master-1', 'master-2', 'master-3', 'worker-1', 'worker-2']

@@ -22,7 +22,14 @@ export interface Described {
   labels?: Record<string, string>
   /** Where kubeadm's ConfigMaps point. */
   endpoint?: string
+  /** Nodes that no longer report. */
   notReady?: string[]
+  /** By node: why its kubelet reports `Ready=False`. */
+  kubeletErrors?: Record<string, string>
+  /** As `NAME-NODE`. */
+  brokenPods?: string[]
+  /** Of every master. */
+  annotations?: Record<string, string>
   dns?: string[]
   /** By `COMPONENT NODE`. */
   flags?: Record<string, string[]>
@@ -48,7 +55,7 @@ export interface Described {
 export const addressOf = (node: string): string =>
   /^\d/.test(node) ? node : `10.0.${node.startsWith('master') ? 0 : 1}.${node.split('-')[1]}`
 
-const ready = (isReady = true) => [{ type: 'Ready', status: isReady ? 'True' : 'False' }]
+const ready = (isReady = true) => [{ type: 'Ready', status: isReady ? 'True' : 'Unknown' }]
 const kubeconfigFor = (host: string, port = 6443) =>
   `clusters:\n- cluster:\n    server: https://${host}:${port}\n`
 const role = (name: string) => ({ [`node-role.kubernetes.io/${name}`]: '' })
@@ -59,9 +66,11 @@ function start(described: Described) {
   const nodes = places.map((place) => {
     const [name, zone] = place.split(':')
     const isMaster = name.startsWith('master')
+    const message = described.kubeletErrors?.[name]
     return {
       metadata: {
         name,
+        annotations: isMaster ? described.annotations : undefined,
         labels: {
           ...(zone && { 'topology.kubernetes.io/zone': zone }),
           ...(isMaster && role('control-plane')),
@@ -72,7 +81,7 @@ function start(described: Described) {
         taints: isMaster ? [{ key: 'node-role.kubernetes.io/control-plane', effect: 'NoSchedule' }] : [],
       },
       status: {
-        conditions: ready(!notReady.includes(name)),
+        conditions: message ? [{ type: 'Ready', status: 'False', message }] : ready(!notReady.includes(name)),
         addresses: [{ type: 'InternalIP', address: addressOf(name) }],
         nodeInfo: { kubeletVersion: described.versions?.[name] ?? version, osImage: 'Debian' },
       },
@@ -86,7 +95,7 @@ function start(described: Described) {
       metadata: { name: `${name}-${node}`, namespace: 'kube-system', ...metadata },
       spec: { nodeName: node, hostNetwork: true, ...spec },
       status: {
-        conditions: ready(),
+        conditions: ready(!described.brokenPods?.includes(`${name}-${node}`)),
         containerStatuses: [{ state: { running: { startedAt: '2026-01-02T00:00:00Z' } } }],
       },
     })
@@ -231,6 +240,24 @@ const distributions = {
       kubeconfig: endpoint ? kubeconfigFor(endpoint) : kubeconfigFor('127.0.0.1', 7445),
     })
     cluster.daemonSet('kube-proxy', cluster.all, {}, [{ configMap: { name: 'kubeconfig-in-cluster' } }])
+  },
+  openshift(cluster: Cluster) {
+    cluster.label({ 'node.openshift.io/os_id': 'rhcos' })
+    const annotations = { 'kubernetes.io/config.mirror': '1' }
+    for (const node of cluster.masters)
+      for (const name of ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler']) {
+        const namespace = `openshift-${name}`
+        const containers = [{ name, command: ['/bin/bash', '-ec', `exec ${name}`] }]
+        cluster.pod(
+          name === 'kube-scheduler' ? namespace : name,
+          node,
+          { namespace, annotations },
+          { containers },
+        )
+      }
+    const labels = { 'dns.operator.openshift.io/daemonset-dns': 'default' }
+    for (const node of cluster.all)
+      cluster.pod('dns-default', node, { namespace: 'openshift-dns', labels }, { containers: [{}] })
   },
   managed(cluster: Cluster) {
     cluster.configMap('kube-proxy', { kubeconfig: kubeconfigFor('api.provider.example', 443) })

@@ -150,7 +150,14 @@ test('the printed role is enough', async () => {
 
   await eventually('the role is in force', 10_000, async () => {
     const report = await inspect()
-    expect(checksOf(report, 'failure')).toEqual(['etcd-quorum', 'workers', 'webhook', 'webhook'])
+    expect(checksOf(report, 'failure')).toEqual([
+      'one-master',
+      'one-worker',
+      'etcd-quorum',
+      'workers',
+      'webhook',
+    ])
+    expect(checksOf(report, 'degraded')).toEqual(['webhook'])
     expect(checksOf(report, 'warning')).toEqual(['budget'])
     expect(checksOf(report, 'unknown').filter((check) => ['access', 'etcd-quota'].includes(check))).toEqual(
       [],

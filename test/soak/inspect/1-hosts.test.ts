@@ -371,9 +371,13 @@ test('the cluster survives the worker for which it says yes, but not the one wit
   const aggregator = async () => JSON.stringify((await get<{ status: object }>(admin, apiService)).status)
   await predict((report) => {
     expect(survives(report, 'e')).toBe('yes')
-    for (const check of ['dns', 'webhook', 'aggregated-api'])
+    for (const [check, severity] of Object.entries({
+      dns: 'failure',
+      webhook: 'degraded',
+      'aggregated-api': 'degraded',
+    }))
       expect(found(report, check)).toContainEqual(
-        expect.objectContaining({ severity: 'failure', nodes: ['host-d'], zones: ['one'] }),
+        expect.objectContaining({ severity, nodes: ['host-d'], zones: ['one'] }),
       )
     expect(
       found(report, 'aggregated-api')
