@@ -83,6 +83,7 @@ export function clusterWithDefaults(
         main: { ...etcd.main, ...given(spec.etcd?.main ?? {}) },
         events: { ...etcd.events, ...given(spec.etcd?.events ?? {}) },
         ...settingsIn(spec.etcd ?? {}, ['extraArgs']),
+        ...(spec.etcd?.autoDefrag === undefined ? {} : { autoDefrag: spec.etcd.autoDefrag }),
       },
       podSecurity: spec.podSecurity ?? 'warn',
       ...(spec.dnsZone === undefined ? {} : { dnsZone: spec.dnsZone }),

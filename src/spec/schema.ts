@@ -162,6 +162,14 @@ export const clusterSchema = z
             main: etcd('main'),
             events: etcd('events'),
             extraArgs: args('Extra flags for every etcd member.'),
+            autoDefrag: z
+              .boolean()
+              .meta({
+                description:
+                  'Whether the coordinating master defragments members that are half unused or full.',
+                default: true,
+              })
+              .optional(),
           })
           .optional(),
         podSecurity: z

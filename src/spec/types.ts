@@ -31,7 +31,13 @@ export interface ClusterSpec {
     }
     egress: 'none' | 'nat'
     api: { port: number; dnsName?: string; extraNames: string[] }
-    etcd: { main: EtcdSpec; events: EtcdSpec; extraArgs?: Arg[] | undefined }
+    etcd: {
+      main: EtcdSpec
+      events: EtcdSpec
+      extraArgs?: Arg[] | undefined
+      /** Whether agents defragment members. Default: true; earlier releases reject this field. */
+      autoDefrag?: boolean
+    }
     /** Which pods are rejected. `warn` rejects none and warns about those below `baseline`. */
     podSecurity: 'warn' | 'baseline' | 'restricted'
     dnsZone?: string

@@ -78,6 +78,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
         main: { volumeSizeGib: etcd.main.volumeSizeGib, quotaBytes: etcd.main.quotaBytes },
         events: { volumeSizeGib: etcd.events.volumeSizeGib, quotaBytes: etcd.events.quotaBytes },
         ...settingsIn(etcd, ['extraArgs']),
+        ...given({ autoDefrag: etcd.autoDefrag }),
       },
       podSecurity: spec.podSecurity,
       periodicTrial: spec.periodicTrial,

@@ -1,3 +1,4 @@
+import { messageOf } from '../../base/errors.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import { isNearlyFull, toDefragment } from '../../core/quorum/space.ts'
 import { type EtcdClient, EtcdError } from './client.ts'
@@ -24,25 +25,54 @@ async function reachableAmong(clients: readonly EtcdClient[]) {
     }))
 }
 
-/** The last failed attempt to free space. Set when live data alone fills the quota. */
+/** Exists only while that member's disk is too full. A full etcd still allows deleting it. */
+const lowDiskKey = (memberId: string): string => `/holdfast/low-disk/${memberId}`
+/** The next WAL segment. */
+const reserveBytes = 64 * 2 ** 20
+
+/**
+ * Defragmenting writes a second copy of the live data, and etcd does not report free disk space. So each master tells
+ * the coordinating master through etcd if that copy would not fit.
+ */
+export async function publishDiskSpace(own: EtcdClient, machine: string, freeBytes: number): Promise<void> {
+  const { memberId, dbSizeInUseBytes } = await own.status()
+  const key = lowDiskKey(memberId)
+  const wanted = freeBytes < dbSizeInUseBytes + reserveBytes ? machine : undefined
+  if ((await own.get(key))?.value !== wanted) await (wanted ? own.put(key, wanted) : own.delete(key))
+}
+
+/** The last failed attempts to free space. */
 export interface LastAttempt {
+  /** These three are set when live data alone fills the quota. */
   revision?: number
   quotaBytes?: number
   reason?: string
+  /** Consecutive failed defragmentations, by member ID. */
+  failures?: Record<string, { count: number; atMs: number; reason: string }>
+}
+
+/** A full etcd rejects writes, so it is retried sooner. */
+const backoffMs = (failures: number, isFull: boolean): number =>
+  60_000 * (isFull ? Math.min(2 ** failures, 15) : Math.min(15 * 2 ** failures, 24 * 60))
+
+interface AgentOptions {
+  autoDefrag?: boolean | undefined
+  /** Called after each member is defragmented. */
+  report(what: string): void
 }
 
 /**
  * Defragments the members that need it. Once a database reaches the quota, etcd rejects writes until the alarm is
  * disarmed. In that case, this compacts old revisions first.
- * @param last defragmenting blocks a member, so a failed attempt is retried only after the data or quota changes
- * @param report called after each member is defragmented
- * @returns why etcd is still full, if not enough could be freed.
+ * @param last defragmenting blocks a member, so errors back off, and a useless attempt waits for other data or quota
+ * @param agent omitted by a restore, whose data says nothing about the current disks
+ * @returns why etcd is still full, or why a member is not defragmented
  */
 export async function freeSpace(
   clients: readonly EtcdClient[],
   quotaBytes: number,
   last: LastAttempt = {},
-  report: (what: string) => void = () => {},
+  agent?: AgentOptions,
 ): Promise<string | undefined> {
   const answering = await reachableAmong(clients)
   const leader = answering.find(({ leads }) => leads)
@@ -54,19 +84,40 @@ export async function freeSpace(
     await leader.client.compact(leader.revision, { physical: true }).catch((error: unknown) => {
       if (!(error instanceof EtcdError && error.kind === 'compacted')) throw error
     })
+  if (agent?.autoDefrag === false)
+    return isFull
+      ? 'writes are rejected, and etcd.autoDefrag is false. Run `holdfast etcd defrag`'
+      : undefined
   const { members } = await leader.client.memberList()
   const follower = answering.find(({ leads }) => !leads)
-  for (const { client, leads, memberId, sizeBytes } of toDefragment(answering, {
-    members: members.length,
-    isFull,
-  })) {
+  const due = toDefragment(answering, { members: members.length, isFull })
+  last.failures ??= {}
+  const { failures } = last
+  const obstacles = await Promise.all(
+    due.map(async ({ memberId }) => {
+      const failure = failures[memberId]
+      if (failure && performance.now() - failure.atMs < backoffMs(failure.count, isFull))
+        return failure.reason
+      const lowDisk = agent && (await leader.client.get(lowDiskKey(memberId)))
+      return lowDisk && `${lowDisk.value} has too little free disk space to defragment its member`
+    }),
+  )
+  const obstacle = obstacles.find(Boolean)
+  // One full member would raise the alarm again, so blocking the others gains nothing.
+  if (isFull && obstacle) return `writes are rejected: ${obstacle}`
+  for (const { client, leads, memberId, sizeBytes } of due.filter((_, at) => !obstacles[at])) {
     if (!isFull && (await reachableAmong(clients)).length < members.length) return undefined
     // Defragmenting the leader would block writes. If leadership has already moved, this throws; the next call resumes.
     if (!isFull && leads && follower) await client.moveLeader(follower.memberId)
-    await client.defragment(timeLimitMs(sizeBytes))
+    await client.defragment(timeLimitMs(sizeBytes)).catch((error: unknown) => {
+      const reason = `defragmenting member ${memberId} failed: ${messageOf(error)}`
+      failures[memberId] = { count: (failures[memberId]?.count ?? 0) + 1, atMs: performance.now(), reason }
+      throw error
+    })
+    delete failures[memberId]
     const { dbSizeBytes } = await client.status()
     const why = isFull ? 'it was full' : 'much of its database was unused'
-    report(
+    agent?.report(
       `defragmented member ${memberId} from ${mebibytes(sizeBytes)} to ${mebibytes(dbSizeBytes)} MiB: ${why}`,
     )
     if (isFull && isNearlyFull(dbSizeBytes, quotaBytes)) {
@@ -77,5 +128,5 @@ export async function freeSpace(
     }
   }
   for (const alarm of alarms) await leader.client.disarm(alarm)
-  return undefined
+  return obstacle
 }

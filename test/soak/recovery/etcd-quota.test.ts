@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type EtcdClient, etcdClient } from '../../../src/kube/etcd/client.ts'
-import { freeSpace } from '../../../src/kube/etcd/space.ts'
+import { freeSpace, publishDiskSpace } from '../../../src/kube/etcd/space.ts'
 import { createAuthority, issueCertificate } from '../../../src/state/pki/certificates.ts'
 import { etcdBinaries, freePort, killChild } from '../../e2e/support/etcd.ts'
 import { eventually } from '../../e2e/support/wait.ts'
@@ -68,6 +68,20 @@ test('an etcd that is full of old revisions takes writes again, although another
 
   await client.put('after', 'yes')
   expect(await client.alarms()).toEqual([])
+})
+
+test('an agent waits while defragmentation is off or the disk is too full', async () => {
+  const agent = { report() {} }
+  await publishDiskSpace(client, 'master-a', 2 ** 20)
+  await expect(fill(() => 'same')).rejects.toMatchObject({ kind: 'no-space' })
+
+  expect(await freeSpace([client], quotaBytes, {}, agent)).toContain('master-a')
+  await publishDiskSpace(client, 'master-a', 2 ** 30)
+  expect(await freeSpace([client], quotaBytes, {}, { ...agent, autoDefrag: false })).toContain('autoDefrag')
+  expect(await client.alarms()).toHaveLength(1)
+  expect(await freeSpace([client], quotaBytes, {}, agent)).toBeUndefined()
+
+  await client.put('after', 'yes')
 })
 
 test('one that is full of data says so, and takes writes again once some of it is deleted', async () => {

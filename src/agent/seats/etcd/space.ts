@@ -3,12 +3,14 @@ import { messageOf } from '../../../base/errors.ts'
 import { freeBytes } from '../../../base/system/files.ts'
 import { type EtcdClient, etcdClient } from '../../../kube/etcd/client.ts'
 import { clientUrl } from '../../../kube/etcd/member-flags.ts'
-import { freeSpace, type LastAttempt } from '../../../kube/etcd/space.ts'
+import { freeSpace, type LastAttempt, publishDiskSpace } from '../../../kube/etcd/space.ts'
 import { ETCD_NAMES, type EtcdName } from '../../../spec/types.ts'
 import { diskPart } from '../../../state/store/heartbeats.ts'
 import type { AgentContext } from '../../context.ts'
+import { declaredNow } from '../../duties/keep-backups.ts'
 import { readEtcdClientPki } from '../../etcd/client-pki.ts'
 import { recordEvent } from '../../events/record.ts'
+import { withEtcd } from '../../metrics/own-metrics.ts'
 import { sleepUnlessAborted } from '../../tick.ts'
 import { readSeats } from './claim.ts'
 import { mountPoint } from './volumes.ts'
@@ -33,12 +35,18 @@ export async function seatClients(
 
 /** Reports when one of this master's etcd disks is nearly full, both before and after that stops a member. */
 export async function watchDisks({ identity, reportWaiting }: AgentContext): Promise<never> {
-  for (;;) {
+  const { cluster, seat = '', machineId } = identity
+  for (let ms = diskPollIntervalMs; ; ms += diskPollIntervalMs) {
     for (const etcd of ETCD_NAMES) {
       // Not mounted yet.
       const free = await freeBytes(mountPoint(etcd)).catch(() => minFreeBytes)
-      const left = `${identity.machineId} has only ${Math.round(free / 2 ** 20)} MiB left on its disk`
+      const left = `${machineId} has only ${Math.round(free / 2 ** 20)} MiB left on its disk`
       reportWaiting(diskPart(etcd), free < minFreeBytes ? left : undefined)
+      // Other parts report a member that is down.
+      if (ms % pollIntervalMs === 0)
+        await withEtcd(clientUrl(cluster, etcd, seat), (own) => publishDiskSpace(own, machineId, free)).catch(
+          () => {},
+        )
     }
     await sleep(diskPollIntervalMs)
   }
@@ -65,9 +73,10 @@ async function freeSpaceOf(
   const members = await seatClients(context.identity.cluster, etcd, seats)
   try {
     const clients = members.map(({ client }) => client)
-    return await freeSpace(clients, context.cluster.spec.etcd[etcd].quotaBytes, last, (what) =>
-      recordEvent('EtcdDefragmented', `etcd ${etcd}: ${what}`),
-    )
+    return await freeSpace(clients, context.cluster.spec.etcd[etcd].quotaBytes, last, {
+      autoDefrag: (await declaredNow(context)).spec.etcd.autoDefrag,
+      report: (what) => recordEvent('EtcdDefragmented', `etcd ${etcd}: ${what}`),
+    })
   } finally {
     for (const { client } of members) client.close()
   }

@@ -22,11 +22,12 @@ import { healingNotes } from '../../../agent/repair/notes.ts'
 import { type Pause, repeat, type Task } from '../../../agent/scheduler.ts'
 import { watchManifestCopies } from '../../../agent/static-pod.ts'
 import { superviseWorkloads, type Workloads } from '../../../agent/workloads/supervise.ts'
+import { freeBytes } from '../../../base/system/files.ts'
 import type { HealingNote } from '../../../core/healing/leadership.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
-import { freeSpace, type LastAttempt } from '../../../kube/etcd/space.ts'
+import { freeSpace, type LastAttempt, publishDiskSpace } from '../../../kube/etcd/space.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
-import { ownApiserverUrl, quotaIn } from '../../../kube/kubeadm/static-pod.ts'
+import { dataFolderIn, ownApiserverUrl, quotaIn } from '../../../kube/kubeadm/static-pod.ts'
 import { cniConfigFile } from '../../../kube/network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import { healingOf } from '../../../spec/healing.ts'
@@ -43,7 +44,7 @@ import { type CatchUp, catchUpAlone, catchUpPart, specFollower } from './catch-u
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { stopPublisher } from './components.ts'
 import { keepEndpointName } from './endpoint.ts'
-import { keepEtcdTools, ownKeys, ownMember, ownUrl } from './etcd.ts'
+import { keepEtcdTools, ownKeys, ownMember, ownUrl, withOwnMember } from './etcd.ts'
 import { powerKeeper } from './fencing.ts'
 import { powerUndoer } from './fencing-undo.ts'
 import { ownSettings } from './files.ts'
@@ -109,7 +110,7 @@ export async function runResident(): Promise<void> {
       recentBackups: () => backupsInFolder(backupsFolder).list(identity.cluster, ignoreUnreadable),
     })
     void sleep(minuteMs).then(() => loop('backups', minuteMs, () => backUpIfDue(cluster, pool?.healer)))
-    void sleep(minuteMs).then(() => loop('space of etcd', minuteMs, spaceKeeper()))
+    void sleep(minuteMs).then(() => loop('space of etcd', minuteMs, spaceKeeper(node, cluster)))
     loop('etcd tools', minuteMs, keepEtcdTools)
     loop('apiserver', probeEveryMs, livenessKeeper())
     loop('CoreDNS and kube-proxy', 10_000, installedKeeper(ownApi(inKubernetes('admin.conf')), isLeader))
@@ -224,15 +225,20 @@ async function backUpIfDue(
 }
 
 /** The leader's agent defragments the members, and reclaims space when etcd is full. */
-function spaceKeeper(): () => Promise<void> {
+function spaceKeeper(node: string, { spec }: ClusterSpec): () => Promise<void> {
   const last: LastAttempt = {}
   return async () => {
+    // Other parts report a member that is down.
+    await withOwnMember(async (own) =>
+      publishDiskSpace(own, node, await freeBytes(dataFolderIn(ownManifests()))),
+    ).catch(() => {})
     const { leads, urls } = await roleInEtcd().catch(() => ({ leads: false, urls: [] }))
     if (!leads) return
     const tls = await readEtcdClientPki()
     const clients = urls.map((url) => etcdClient({ ...tls, endpoints: [url] }))
-    const record = (what: string): void => recordEvent('EtcdDefragmented', `etcd main: ${what}`)
-    const reason = await freeSpace(clients, quotaIn(ownManifests()), last, record).finally(() => {
+    const report = (what: string): void => recordEvent('EtcdDefragmented', `etcd main: ${what}`)
+    const options = { autoDefrag: spec.etcd.autoDefrag, report }
+    const reason = await freeSpace(clients, quotaIn(ownManifests()), last, options).finally(() => {
       for (const client of clients) client.close()
     })
     if (reason) throw new Error(reason)
