@@ -1,8 +1,8 @@
 import { messageOf } from '../../base/errors.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { Sample } from '../../kube/monitoring/exposition.ts'
-import { failure } from '../../kube/smoke-test/findings.ts'
-import { sweep } from '../../kube/smoke-test/namespaces.ts'
+import { type Finding, failure } from '../../kube/smoke-test/findings.ts'
+import { deleteSharedNamespace, sweep } from '../../kube/smoke-test/namespaces.ts'
 import type { SmokeTestResult } from '../../kube/smoke-test/smoke-test.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { print } from '../program.ts'
@@ -11,6 +11,13 @@ import type { SmokeTestRequest } from '../tasks/smoke-test.ts'
 export const smokeTestTickMs = 60_000
 const ticksPerSmokeTest = 5
 const clusterWideSteps = ['secrets', 'namespace']
+const runsPerHour = 60 / ticksPerSmokeTest
+/** Confirms a failure of the cluster-wide steps before it fires the alert. */
+const immediateRetries = 3
+
+/** The cluster-wide steps run daily, and hourly while they keep failing. */
+const runsBetweenFullTests = (failures: number): number =>
+  failures === 0 ? 24 * runsPerHour : failures <= immediateRetries ? 1 : runsPerHour
 
 export interface SmokeTestRunner {
   /**
@@ -38,14 +45,18 @@ export const smokeTestSamples = (): Sample[] => samples
 export function smokeTestRunner({ api, declared, run }: SmokeTestDependencies): SmokeTestRunner {
   let ticks = 0
   let from = ''
+  /** The last test with all steps. It survives `forget`, so that leader elections cause no additional ones. */
+  let full = { steps: [] as [string, Finding][], failures: 0, dueInRuns: 0 }
 
   async function tryNext(): Promise<void> {
     const { spec } = await declared()
     if (spec.periodicTrial === false) {
       samples = []
-      return
+      return deleteSharedNamespace(await api())
     }
-    const { findings, nodes } = await run({ networking: spec.networking, from }).then(
+    full.dueInRuns -= 1
+    const podsOnly = full.dueInRuns > 0
+    const { findings, nodes } = await run({ networking: spec.networking, from, podsOnly }).then(
       (answer) => answer as SmokeTestResult,
       // Report a failure, so that the previous result is not served in its place.
       (error: unknown) => ({ findings: { pods: failure(messageOf(error)) }, nodes: [] }),
@@ -54,8 +65,16 @@ export function smokeTestRunner({ api, declared, run }: SmokeTestDependencies): 
     const steps = Object.entries(findings)
     for (const [step, { result, reason }] of steps)
       if (result !== 'passed') print(`smoke test: ${step}: ${result}: ${reason}`)
+    if (!podsOnly) {
+      const own = steps.filter(([step]) => clusterWideSteps.includes(step))
+      const hasFailed = own.length === 0 || own.some(([, { result }]) => result === 'failed')
+      const failures = hasFailed ? full.failures + 1 : 0
+      full = { steps: own, failures, dueInRuns: runsBetweenFullTests(failures) }
+    }
     samples = [
-      ...steps.map(([step, { result }]): Sample => ['holdfast_trial_result', 1, { step, result, node }]),
+      ...[...new Map([...full.steps, ...steps])].map(
+        ([step, { result }]): Sample => ['holdfast_trial_result', 1, { step, result, node }],
+      ),
       ['holdfast_trial_timestamp_seconds', Math.floor(Date.now() / 1000)],
     ]
     // Keep testing a failing node, so that the alert lasts as long as the fault.
@@ -76,6 +95,8 @@ export function smokeTestRunner({ api, declared, run }: SmokeTestDependencies): 
     },
     forget() {
       ticks = 0
+      // The fault may be fixed by the time this master coordinates again.
+      if (full.failures > 0) full.dueInRuns = 0
       samples = []
     },
   }

@@ -6,7 +6,7 @@ import { endpointSlicesPath } from '../api/admission.ts'
 import type { EndpointSlice, NetworkPolicy } from '../api/objects.ts'
 import { evaluateLog, whyNoDns, whyNoService } from './causes.ts'
 import { type Finding, ofNodes, pass, refusal, warning } from './findings.ts'
-import { pathOf } from './namespaces.ts'
+import { pathOf, policiesOf } from './namespaces.ts'
 import { smokeTestPolicy, smokeTestPort, targetsAnnotation } from './objects.ts'
 import { maxConcurrentRequests, type PodStart, pollMs, type SmokeTestContext } from './pods.ts'
 
@@ -39,9 +39,6 @@ interface Targets {
  */
 const policyAfterShare = 0.35
 
-const policiesOf = (namespace: string): string =>
-  `/apis/networking.k8s.io/v1/namespaces/${namespace}/networkpolicies`
-
 const urlOf = (address: string): string =>
   `http://${address.includes(':') ? `[${address}]` : address}:${smokeTestPort}/payload`
 
@@ -60,7 +57,7 @@ export async function testConnections(
   })
   // Resolving a new name also verifies that DNS is in sync with the API.
   const [name, address] =
-    typeof service === 'string' ? [`trial.${namespace}`, service] : ['kubernetes.default', '127.0.0.1']
+    typeof service === 'string' ? [`${site.run}.${namespace}`, service] : ['kubernetes.default', '127.0.0.1']
   const fullName = `${name}.svc.${networking.clusterDomain}`
   const policy = await follow(site, clients, `${fullName} ${urlOf(address)}`, targets)
 
@@ -90,7 +87,7 @@ export async function testConnections(
       typeof service === 'string'
         ? await withCause(
             judge('service', () => `cannot reach the Service at ${service}`, from),
-            async () => whyNoService(await slices({ namespace, name: 'trial' })),
+            async () => whyNoService(await slices({ namespace, name: site.run })),
           )
         : service,
     network:
@@ -110,7 +107,7 @@ async function withCause(finding: Finding, cause: () => Promise<string | undefin
  * @returns the rejection, if the namespace has a NetworkPolicy that the smoke test is not allowed to override
  */
 async function follow(
-  { api, namespace, signal }: SmokeTestContext,
+  { api, namespace, run, signal }: SmokeTestContext,
   clients: readonly Client[],
   common: string,
   { networking, timeoutMs }: Targets,
@@ -148,7 +145,7 @@ async function follow(
     // Other pod networks can also have cluster-wide rules, which a NetworkPolicy may override.
     if (!hasPolicies && !isPlugin(networking.kind)) return undefined
     try {
-      await api.create(policies, smokeTestPolicy)
+      await api.create(policies, smokeTestPolicy(run))
       return undefined
     } catch (error) {
       return hasPolicies ? refusal('a NetworkPolicy that allows it', error) : undefined

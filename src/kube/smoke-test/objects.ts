@@ -5,6 +5,8 @@ import type { SmokeTestImage, SmokeTestNode } from './nodes.ts'
 
 /** Set on test namespaces and pods. */
 export const smokeTestLabel = 'holdfast.dev/trial'
+/** Identifies the objects of one run, because runs can share a namespace. */
+export const runLabel = 'holdfast.dev/trial-run'
 /** The maximum duration of a smoke test. After it, the pods terminate and any sweep may delete the namespace. */
 export const lifetimeSeconds = 120
 export const smokeTestPort = 8080
@@ -37,6 +39,7 @@ $b sleep ${lifetimeSeconds} & wait`
 
 export interface PodOptions {
   name: string
+  run: string
   namespace: KubeObject
   priorityClass?: string | undefined
   node: SmokeTestNode
@@ -59,6 +62,7 @@ export const smokeTestPriorityClass = (namespace: KubeObject): object => ({
 /** Meets the `restricted` Pod Security level, and sets the requests and limits that quotas require. */
 export function smokeTestPod({
   name,
+  run,
   namespace,
   priorityClass,
   node,
@@ -88,8 +92,11 @@ export function smokeTestPod({
   return {
     metadata: {
       name,
-      labels: { [smokeTestLabel]: image.hasBusybox ? 'server' : 'idle' },
-      annotations: { [payload.annotation]: payload.text },
+      labels: { [smokeTestLabel]: image.hasBusybox ? 'server' : 'idle', [runLabel]: run },
+      annotations: {
+        [payload.annotation]: payload.text,
+        'cluster-autoscaler.kubernetes.io/safe-to-evict': 'true',
+      },
       // `kubectl drain` refuses to evict a pod that has no controller.
       ownerReferences: ownedBy(namespace),
     },
@@ -115,14 +122,14 @@ export function smokeTestPod({
   }
 }
 
-export const smokeTestService = {
-  metadata: { name: 'trial' },
-  spec: { selector: { [smokeTestLabel]: 'server' }, ports: [{ port: smokeTestPort }] },
-}
+export const smokeTestService = (run: string): object => ({
+  metadata: { name: run, labels: { [runLabel]: run } },
+  spec: { selector: { [smokeTestLabel]: 'server', [runLabel]: run }, ports: [{ port: smokeTestPort }] },
+})
 
 /** Overrides a default-deny policy, so that test pods can reach each other and any DNS server. */
-export const smokeTestPolicy = {
-  metadata: { name: 'trial' },
+export const smokeTestPolicy = (run: string): object => ({
+  metadata: { name: run, labels: { [runLabel]: run } },
   spec: {
     podSelector: {},
     policyTypes: ['Ingress', 'Egress'],
@@ -132,4 +139,4 @@ export const smokeTestPolicy = {
       { ports: ['UDP', 'TCP'].map((protocol) => ({ protocol, port: 53 })) },
     ],
   },
-}
+})

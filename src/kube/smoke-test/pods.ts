@@ -13,6 +13,8 @@ import { smokeTestPod } from './objects.ts'
 export interface SmokeTestContext {
   api: KubeApi
   namespace: Namespace
+  /** The name of this run's objects. */
+  run: string
   /** Undefined if it could not be created. */
   priorityClass?: string | undefined
   /** Cancels all waits. */
@@ -41,7 +43,7 @@ export const hasBusybox = ({ node, image }: PodStart): boolean => node.images[im
 
 /** Starts a pod on each node, with the first of its images that works. */
 export async function startPods(
-  { api, namespace, priorityClass, signal }: SmokeTestContext,
+  { api, namespace, run, priorityClass, signal }: SmokeTestContext,
   nodes: readonly SmokeTestNode[],
   { timeoutMs, skipsScheduler }: { timeoutMs: number; skipsScheduler: boolean },
 ): Promise<PodStart[]> {
@@ -54,9 +56,9 @@ export async function startPods(
     const { node } = start
     const image = node.images[start.image]
     if (!image) return
-    const name = `trial-${starts.indexOf(start)}-${start.image}`
+    const name = `${run}-${starts.indexOf(start)}-${start.image}`
     try {
-      const pod = smokeTestPod({ name, namespace, priorityClass, node, image, skipsScheduler })
+      const pod = smokeTestPod({ name, run, namespace, priorityClass, node, image, skipsScheduler })
       // With `AlwaysPullImages`, a node would run whatever a registry has under that name.
       const admitted = await api.create<Pod>(`${path}?dryRun=All`, pod)
       const policy = admitted.spec?.containers.find((one) => one.name === 'trial')?.imagePullPolicy

@@ -1,8 +1,16 @@
-import type { KubeApi } from '../api/api.ts'
-import type { Node, Service } from '../api/objects.ts'
+import { randomBytes } from 'node:crypto'
+import { isKubeReason, type KubeApi } from '../api/api.ts'
+import type { Namespace, Node, Service } from '../api/objects.ts'
 import { type Connections, type Networking, testConnections } from './connections.ts'
 import { type Finding, failure, ofNodes, pass, refusal, type SmokeTestStep, warning } from './findings.ts'
-import { createNamespace, deleteNamespace, pathOf, sweep } from './namespaces.ts'
+import {
+  createNamespace,
+  deleteNamespace,
+  emptySharedNamespace,
+  ensureSharedNamespace,
+  pathOf,
+  sweep,
+} from './namespaces.ts'
 import {
   type SmokeTestNode,
   sharingSandboxImages,
@@ -36,8 +44,8 @@ export interface SmokeTestOptions {
   signal?: AbortSignal
 }
 
-export interface SmokeTestResult {
-  findings: Record<SmokeTestStep, Finding>
+export interface SmokeTestResult<Step extends SmokeTestStep = SmokeTestStep> {
+  findings: Record<Step, Finding>
   /** The nodes that were chosen. */
   nodes: string[]
   /** The chosen nodes that have no BusyBox image. */
@@ -58,6 +66,30 @@ const skipped = (why: string): Connections => {
   return { dns: finding, service: finding, network: finding }
 }
 
+export type PodStepsResult = SmokeTestResult<'pods' | keyof Connections>
+
+const withoutPods = (pods: Finding): PodStepsResult => ({
+  findings: { pods, ...skipped('no pod has started') },
+  nodes: [],
+  withoutBusybox: [],
+})
+
+const whenUnwatched = (error: unknown): PodStepsResult => withoutPods(refusal('watching the pods', error))
+
+/** Runs only the steps that use pods, in the shared namespace. Policy engines and audit rules react to the others. */
+export async function runPodSteps(api: KubeApi, options: SmokeTestOptions): Promise<PodStepsResult> {
+  const namespace = await ensureSharedNamespace(api).catch((error: unknown) =>
+    refusal('creating a namespace', error),
+  )
+  if ('result' in namespace) return withoutPods(namespace)
+  await emptySharedNamespace(api)
+  const run = `trial-${randomBytes(4).toString('hex')}`
+  const priorityClass = await ensurePriorityClass(api, namespace)
+  return testPods({ api, namespace, run, priorityClass, signal: options.signal }, options)
+    .catch(whenUnwatched)
+    .finally(() => emptySharedNamespace(api, run))
+}
+
 /** Exercises the cluster as a workload would, in a dedicated namespace. Cluster errors are returned as findings. */
 export async function runSmokeTest(api: KubeApi, options: SmokeTestOptions): Promise<SmokeTestResult> {
   const { limits, signal } = options
@@ -76,11 +108,7 @@ export async function runSmokeTest(api: KubeApi, options: SmokeTestOptions): Pro
     (error: unknown) => refusal('creating a second namespace', error),
   )
   const [{ findings, ...rest }, secrets] = await Promise.all([
-    testPods(site, options).catch((error: unknown) => ({
-      findings: { pods: refusal('watching the pods', error), ...skipped('no pod has started') },
-      nodes: [],
-      withoutBusybox: [],
-    })),
+    testPods(site, options).catch(whenUnwatched),
     testSecrets(site, limits),
   ])
   const refused = await tearDown(site)
@@ -129,16 +157,18 @@ async function setUp(
     const obstacle = await sweep(api)
     if (obstacle) return { ...obstacle, result: whenCrowded }
     const namespace = await createNamespace(api)
-    const priorityClass = await api.create(priorityClasses, smokeTestPriorityClass(namespace)).then(
-      ({ metadata }) => metadata?.name,
-      // If it is forbidden, the pods get the default priority.
-      () => undefined,
-    )
-    return { api, namespace, priorityClass, signal }
+    return { api, namespace, run: 'trial', priorityClass: await ensurePriorityClass(api, namespace), signal }
   } catch (error) {
     return refusal('creating a namespace', error)
   }
 }
+
+/** Undefined if it is forbidden, so that the pods get the default priority. */
+const ensurePriorityClass = (api: KubeApi, namespace: Namespace): Promise<string | undefined> =>
+  api.create(priorityClasses, smokeTestPriorityClass(namespace)).then(
+    ({ metadata }) => metadata?.name,
+    (error: unknown) => (isKubeReason(error, 'AlreadyExists') ? namespace.metadata?.name : undefined),
+  )
 
 /** Deletes the pods immediately and leaves the rest to Kubernetes. @returns why the namespace was not deleted */
 async function tearDown({ api, namespace, priorityClass }: SmokeTestContext): Promise<Finding | undefined> {
@@ -167,7 +197,7 @@ async function testPods(
   }))
   const nodes = choose(all.filter((node) => !node.leftOut))
   const [service, starts] = await Promise.all([
-    api.create<Service>(`${pathOf(namespace)}/services`, smokeTestService).then(
+    api.create<Service>(`${pathOf(namespace)}/services`, smokeTestService(site.run)).then(
       ({ spec }) => spec?.clusterIP ?? '',
       (error: unknown) => refusal('creating a Service', error),
     ),

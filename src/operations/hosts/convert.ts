@@ -28,7 +28,7 @@ import { withOperationLock } from '../lock.ts'
 import { currentSpec, type Operation, openCluster } from '../operation.ts'
 import { runSteps } from '../run-steps.ts'
 import { amendSpec, followDeclaredRoles, readCurrentRoles } from './hosts.ts'
-import { binWarnings, releaseBin } from './release.ts'
+import { binWarnings, releaseBin, releaseSmokeTest } from './release.ts'
 
 /** Changes the masters, spares or load balancer of a cluster on hosts, after recording how to undo that. */
 export async function convertCluster(
@@ -169,5 +169,6 @@ async function undoFirst(
   const undone = await openCluster(operation, cluster)
   await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true })
   if (undone.declaration.cluster.spec.recycleBin) await releaseBin(operation, undone)
+  await releaseSmokeTest(operation, undone)
   return done
 }

@@ -1,6 +1,7 @@
 import { HoldfastError, messageOf, messageWithRemedy, type Problem, warning } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import { releaseHost } from '../../control-plane/kubeadm/steps/start-agents.ts'
+import { deleteSharedNamespace, sharedNamespace } from '../../kube/smoke-test/namespaces.ts'
 import { healingOf } from '../../spec/healing.ts'
 import { poolAmong } from '../../spec/host-roles.ts'
 import { isPlugin } from '../../spec/networking.ts'
@@ -40,6 +41,9 @@ export async function planRelease(operation: Operation, cluster: Cluster): Promi
       ...(healingOf(spec)?.isEnabled ? ['healing'] : []),
       ...(hosts.some(({ power }) => power) ? ['fencing'] : []),
       'certificate renewal',
+      ...(spec.periodicTrial === false
+        ? []
+        : [`the periodic smoke test (its namespace ${sharedNamespace} is deleted)`]),
       ...(binRetentionOf(spec) ? ['the recycle bin (volumes are deleted with their PVCs again)'] : []),
       ...(isPlugin(spec.networking.kind)
         ? []
@@ -53,6 +57,12 @@ export async function planRelease(operation: Operation, cluster: Cluster): Promi
 export const releaseBin = ({ report }: Operation, cluster: Cluster): Promise<void> =>
   withAdminApi(cluster, removeBin).catch((error: unknown) =>
     warn(report, `The recycle bin may still retain volumes: ${howToUnmark}. ${messageOf(error)}`),
+  )
+
+/** Call it once the agents are removed. The API need not be reachable. */
+export const releaseSmokeTest = ({ report }: Operation, cluster: Cluster): Promise<void> =>
+  withAdminApi(cluster, deleteSharedNamespace).catch((error: unknown) =>
+    warn(report, `The namespace ${sharedNamespace} may remain, and is safe to delete. ${messageOf(error)}`),
   )
 
 /** What the recycle bin leaves behind when the agents are removed. */
@@ -81,8 +91,9 @@ export async function releaseCluster(operation: Operation, name: string): Promis
       // The operation that had the lock may have added hosts.
       const declared = await readDeclared(store, name)
       await removeAgents(operation, declared.declaration.cluster)
-      if (declared.declaration.cluster.spec.recycleBin)
-        await releaseBin(operation, await clusterOf(operation, declared))
+      const cluster = await clusterOf(operation, declared)
+      if (declared.declaration.cluster.spec.recycleBin) await releaseBin(operation, cluster)
+      await releaseSmokeTest(operation, cluster)
       await refuseLostLock(lock, name)
       await deleteRecords(store, name, [keys.clusterSpec(name)])
     },

@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/kube/api/api.ts'
-import { createNamespace, sweep } from '../../../src/kube/smoke-test/namespaces.ts'
+import { createNamespace, deleteSharedNamespace, sweep } from '../../../src/kube/smoke-test/namespaces.ts'
 import {
+  type PodStepsResult,
+  runPodSteps,
   runSmokeTest,
   type SmokeTestOptions,
-  type SmokeTestResult,
   testNodes,
 } from '../../../src/kube/smoke-test/smoke-test.ts'
 import { podWith, readyNode, standInApi } from './stand-in-api.ts'
@@ -15,7 +16,7 @@ const limits = { startMs: 20_000, connectMs: 20_000, deleteMs: 20_000 }
 const networking = { kind: 'vxlan', clusterDomain: 'cluster.local' } as const
 const run = (api: KubeApi, options: Partial<SmokeTestOptions> = {}) =>
   runSmokeTest(api, { networking, choose: (nodes) => [...nodes], limits, ...options })
-const notPassed = ({ findings }: SmokeTestResult) =>
+const notPassed = ({ findings }: PodStepsResult) =>
   Object.fromEntries(
     Object.entries(findings).flatMap(([step, { result, reason }]) =>
       result === 'passed' ? [] : [[step, `${result}: ${reason}`]],
@@ -260,6 +261,46 @@ test("the namespace of a killed trial goes by the apiserver's clock, and a user'
   await sweep(api)
 
   expect(world.namespaces().map((path) => path.split('/').at(-1))).toEqual(['mine', metadata.name])
+})
+
+const runShared = (api: KubeApi) => runPodSteps(api, { networking, choose: (nodes) => [...nodes], limits })
+const shared = '/api/v1/namespaces/holdfast-trial'
+
+test('concurrent runs share one namespace, and no sweep deletes it', async () => {
+  const { api, world } = await standInApi()
+
+  const results = await Promise.all([runShared(api), runShared(api)])
+  world.nowMs += 300_000
+  await sweep(api)
+
+  expect(results.map(notPassed)).toEqual([{}, {}])
+  expect(podsOf(world).map(({ spec }) => spec.priorityClassName)).toEqual(Array(6).fill('holdfast-trial'))
+  expect([...world.objects.keys()]).toEqual([shared, saying(/priorityclasses/)])
+})
+
+test('a run deletes the objects of a killed run once they have expired, and no others', async () => {
+  const { api, world } = await standInApi()
+  const inside = () => [...world.objects.keys()].filter((path) => path.includes('/holdfast-trial/'))
+  world.refuse = (request) => (request.startsWith('DELETE') ? [500, 'killed'] : undefined)
+  await runShared(api)
+  world.refuse = () => undefined
+  await api.create(`${shared}/services`, { metadata: { name: 'generated' }, spec: {} })
+
+  await runShared(api)
+  expect(inside()).toHaveLength(5)
+  world.nowMs += 121_000
+  await runShared(api)
+  expect(inside()).toEqual([`${shared}/services/generated`])
+})
+
+test("a user's namespace of the same name is neither used nor deleted", async () => {
+  const { api, world } = await standInApi()
+  await api.create('/api/v1/namespaces', { metadata: { name: 'holdfast-trial' } })
+
+  expect((await runShared(api)).findings.pods.result).toBe('warning')
+  await deleteSharedNamespace(api)
+
+  expect([...world.objects.keys()]).toEqual([shared])
 })
 
 test('an interrupted smoke test cleans up immediately', async () => {

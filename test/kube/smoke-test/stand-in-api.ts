@@ -88,7 +88,10 @@ export async function standInApi() {
     if (path === '/api/v1/nodes') return { items: world.nodes }
     if (path.endsWith('/events')) return { items: world.events }
     if (path.endsWith('/endpointslices')) return { items: [{ endpoints: [{ conditions: { ready: true } }] }] }
-    return path.endsWith('s') ? { metadata: {}, items: below(path) } : objects.get(path)
+    const [label, value] = searchParams.get('labelSelector')?.split('=') ?? []
+    const isSelected = ({ metadata: { labels = {} } }) =>
+      !label || (value ? labels[label] === value : label in labels)
+    return path.endsWith('s') ? { metadata: {}, items: below(path).filter(isSelected) } : objects.get(path)
   }
 
   const server = createServer({ cert: serving.certPem, key: serving.keyPem }, async (request, response) => {
@@ -96,6 +99,8 @@ export async function standInApi() {
     const body = JSON.parse((await text(request)) || 'null')
     const [status, message] = world.refuse(`${request.method} ${url.pathname}`) ?? []
     if (status) return response.writeHead(status).end(JSON.stringify({ message }))
+    if (request.method === 'POST' && objects.has(`${url.pathname}/${body.metadata.name}`))
+      return response.writeHead(409).end(JSON.stringify({ reason: 'AlreadyExists' }))
     const found = answer(request.method, url, body)
     return response
       .writeHead(found === undefined ? 404 : 200)

@@ -1,5 +1,6 @@
 import { sha256Of } from '../../../base/digest.ts'
 import type { ConvertStep } from '../../../core/plan/convert.ts'
+import { sharedNamespace } from '../../../kube/smoke-test/namespaces.ts'
 import { healingOf } from '../../../spec/healing.ts'
 import { hasSpares } from '../../../spec/host-roles.ts'
 import type { ClusterSpec, Declaration, HostSpec } from '../../../spec/types.ts'
@@ -49,7 +50,13 @@ export function planAgentStart(
     const host = { name, internalIp, role: role === 'node' ? role : 'master' } as const
     return !isSameSettings(settingsFor(desired, host, facts, observed?.nodes), settings)
   })
-  const reason = `renews certificates, takes backups, and manages the network and add-ons; ${describeHealing(desired.cluster)}`
+  const { etcd, periodicTrial } = desired.cluster.spec
+  const defrag = etcd.autoDefrag === false ? '' : 'defragments etcd, '
+  const smokeTest =
+    periodicTrial === false
+      ? ''
+      : `starts two test pods in namespace ${sharedNamespace} every five minutes, lists Secrets daily, `
+  const reason = `renews certificates, takes backups, ${defrag}${smokeTest}and manages the network and add-ons; ${describeHealing(desired.cluster)}`
   return stepOn(outdated, 'agent on', { action: 'start-agent', reason, votersAfter })
 }
 
