@@ -9,16 +9,35 @@ const maxMessageLength = 500
 
 /** The fatal messages of Kubernetes components, etcd and Go's flag parser. Many lines of usage may follow. */
 const fatal =
-  /"command failed"|"Error (building|starting) controllers?"|^Error: |^F\d{4} |^panic: |"level":"(fatal|panic)"|failed to verify flags|^flag provided but|^invalid .*value .* for /
+  /"command failed"|"Error (building|starting) controllers?"|^Error: |^F\d{4} |^panic: |^fatal error: |\[FATAL\]|\blevel=fatal\b|"level":"(fatal|panic)"|failed to verify flags|^flag provided but|^invalid .*value .* for /
 
-/** Pure. */
-export function decisiveLine(lines: readonly string[]): string {
-  const line = lines.findLast((one) => fatal.test(one)) ?? lines.findLast((one) => one.trim() !== '') ?? ''
-  const ofEtcd = /"msg":"((?:[^"\\]|\\.)*)"(?:.*?"error":"((?:[^"\\]|\\.)*)")?/.exec(line)
-  const message = ofEtcd
-    ? ofEtcd.slice(1).filter(Boolean).join(': ')
+/** The severities of klog, JSON logs, logfmt, CoreDNS and Calico. */
+const error = /^E\d{4} |"level":"error"|^\{"ts":(?!.*"v":\d)|\blevel=error\b|\[ERROR\]/
+const routine = /^[IW]\d{4} |"level":"(info|warn)"|"v":\d|\blevel=(info|warn)|\[(INFO|WARNING)\]/
+
+function messageIn(line: string): string {
+  const ofJson = /"msg":"((?:[^"\\]|\\.)*)"(?:.*?"err(?:or)?":"((?:[^"\\]|\\.)*)")?/.exec(line)
+  const message = ofJson
+    ? ofJson.slice(1).filter(Boolean).join(': ')
     : line.replace(/^[EFIW]\d{4} [^\]]*\] /, '').replace(/^"command failed" err="(.*)"$/, '$1')
   return message.replaceAll('\\"', '"').replaceAll('\\n', ' ').slice(0, maxMessageLength)
+}
+
+/** Empty if there is none. Pure. */
+export function fatalError(lines: readonly string[]): string {
+  const [last = '', before = ''] = lines.filter((line) => fatal.test(line)).reverse()
+  // Go repeats etcd's panic message without its cause.
+  return messageIn(last.startsWith('panic: ') && before.includes('"level":"panic"') ? before : last)
+}
+
+/** Empty if there is none. Pure. */
+export const lastError = (lines: readonly string[]): string =>
+  messageIn(lines.findLast((line) => error.test(line)) ?? '')
+
+/** Why a process exited. One that was terminated ends its log with routine messages. Pure. */
+export function decisiveLine(lines: readonly string[]): string {
+  const last = lines.findLast((line) => line.trim() !== '') ?? ''
+  return fatalError(lines) || (routine.test(last) && lastError(lines)) || messageIn(last)
 }
 
 /** The runs of a static pod's container with its current manifest. */

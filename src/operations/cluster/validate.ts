@@ -1,4 +1,5 @@
 import type { CheckResult, ExtraChecks, Waiting } from '../../control-plane/checks/check.ts'
+import type { Inventory } from '../../core/inventory.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
@@ -46,7 +47,9 @@ export async function validateCluster(
   const rest = () => ({ ...waiting, timeoutMs: Math.max(0, deadline - performance.now()) })
   const scope = { isThorough: options.withAddons ?? false, asApplied: options.asApplied ?? false }
   const check = (limit: Waiting) => controlPlane.check({ ...scope, waiting: limit })
+  let inventory: Inventory | undefined
   const beside: ExtraChecks = async (context, isAdopted) => {
+    if (options.withAddons) inventory = await context.inventory().catch(() => undefined)
     if (!options.trial || (isAdopted && options.trial !== 'always')) return []
     const { smokeTestChecks } = await import('./smoke-test.ts')
     const isPatient = rest().timeoutMs > longTimeoutsFromMs
@@ -85,7 +88,10 @@ export async function validateCluster(
   // The smoke test runs last, because it needs everything else. After a timeout, it still runs once to report causes.
   if (options.trial && !isOnce)
     results = await (rest().timeoutMs > 0 ? untilPassed(checkOnce, smokeTestPauseMs) : checkOnce())
-  return [...results, ...ofCharts]
+  results = [...results, ...ofCharts]
+  if (!options.withAddons) return results
+  const { checkSystemComponents } = await import('../diagnosis/check.ts')
+  return [...results, ...(await checkSystemComponents(operation, cluster, results, inventory))]
 }
 
 /** Between the stages of a rotation. @throws HoldfastError `checks-not-passed` */

@@ -12,8 +12,6 @@ import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { ignoreUnreadable } from '../../state/backups/backup.ts'
-import { readDestination } from '../../state/backups/destination.ts'
-import { readInputs } from '../../state/store/settings.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { backupsOf } from '../backups/store.ts'
 import { listCertificates } from '../certs/certificates.ts'
@@ -24,7 +22,7 @@ import { listEvents } from '../events/events.ts'
 import { pods, units } from '../machines/log-sources.ts'
 import { journalCommand, podLogScript } from '../machines/logs.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
-import { redactor, withoutFreeTexts } from './redact.ts'
+import { knownSecrets, redactor, withoutFreeTexts } from './redact.ts'
 
 export interface SupportBundle {
   file: string
@@ -110,17 +108,6 @@ function ensureWritable(file: string): void {
   } catch (error) {
     throw new InvalidInputError(`${file} cannot be written: ${folderError(error)}`, [], 'Use another --file.')
   }
-}
-
-/** If these cannot be read, they cannot be redacted, so no bundle is written. */
-async function knownSecrets({ store }: Operation, cluster: Cluster): Promise<string[]> {
-  const [inputs, destination] = await Promise.all([
-    readInputs(store, cluster.name),
-    readDestination(store, cluster.name),
-  ])
-  return [...Object.values(inputs).map(({ text }) => text), destination?.accessKey?.secretAccessKey].filter(
-    (text) => text !== undefined,
-  )
 }
 
 function stateSources(operation: Operation, cluster: Cluster): Record<string, () => Promise<unknown>> {

@@ -1,4 +1,7 @@
 import type { Declaration } from '../../spec/types.ts'
+import { readDestination } from '../../state/backups/destination.ts'
+import { readInputs } from '../../state/store/settings.ts'
+import type { Cluster, Operation } from '../operation.ts'
 
 const removed = '[removed]'
 /** A shorter string would match ordinary words. */
@@ -48,6 +51,17 @@ export function redactor(known: readonly string[]): (text: string) => string {
     const plain = secrets.reduce((left, secret) => left.replaceAll(secret, removed), text)
     return shapes.reduce((left, shape) => left.replaceAll(shape, `$1${removed}`), plain)
   }
+}
+
+/** If these cannot be read, they cannot be redacted, so no bundle is written. */
+export async function knownSecrets({ store }: Operation, cluster: Cluster): Promise<string[]> {
+  const [inputs, destination] = await Promise.all([
+    readInputs(store, cluster.name),
+    readDestination(store, cluster.name),
+  ])
+  return [...Object.values(inputs).map(({ text }) => text), destination?.accessKey?.secretAccessKey].filter(
+    (text) => text !== undefined,
+  )
 }
 
 /** Free-form spec fields, where users sometimes put secrets. */
