@@ -1,65 +1,61 @@
 import { html, type Markup, pageHead } from '../../base/markup.ts'
-import type { InspectedNode, Inspection } from './report.ts'
-import { detailsOf, marks, summaryOf, verdictWords } from './words.ts'
+import { andList } from '../../spec/nearest.ts'
+import type { Applications } from './applications/outcome.ts'
+import { someOf } from './finding.ts'
+import { picture } from './html/picture.ts'
+import { applicationProblem, findingProblems, firstThings, folded, problemBox } from './html/problems.ts'
+import { style } from './html/style.ts'
+import type { Inspection, Verdict } from './report.ts'
+import { shownFindings, summaryOf, verdictWords } from './words.ts'
 
-const style = html`<style>
-.yes { --tone: var(--passed) } .no, .failure { --tone: var(--failed) } .unknown, .warning { --tone: var(--missed) } .provider, .none, .note { --tone: var(--dim) }
-.verdicts, .zones { display: grid; gap: 12px; grid-template-columns: repeat(auto-fit, minmax(230px, 1fr)); margin: 12px 0 }
-.verdicts div, .node, article { border-left: 4px solid var(--tone); background: color-mix(in srgb, var(--tone) 8%, transparent); padding: 8px 14px }
-.verdicts strong { display: block; font-size: 22px } strong, .mark { color: var(--tone) }
-.zone { border: 2px solid var(--tone); border-radius: 8px; padding: 10px } h3 { font-size: 15px; margin: 0 }
-.zone h3, .node div { display: flex; justify-content: space-between; gap: 12px } .zone strong { white-space: nowrap }
-.node { margin-top: 8px; padding: 4px 10px } small { color: var(--dim) } summary { margin-top: 8px; cursor: pointer }
-article { margin: 12px 0 } article ul { margin: 4px 0; padding-left: 20px } article p { margin: 0; color: var(--text) } code { font-size: 13px }
-</style>`
+const maxApplications = { open: 3, shown: 15 }
 
-/** Above this count, workers with nothing to report are collapsed. */
-const maxPlainWorkers = 6
-
-/** A self-contained HTML report with a diagram of the zones and nodes. Pure. */
-export function inspectionPage(inspection: Inspection): string {
-  const { cluster, at, survives, findings } = inspection
-  const verdicts = Object.entries(survives).map(
-    ([kind, verdict]) =>
-      html`<div class="${verdict}">any ${kind}<strong>${verdictWords[verdict]}</strong></div>`,
-  )
-  const articles = findings.map(
-    (
-      one,
-    ) => html`<article class="${one.severity}"><h3><span class="mark" title="${one.severity}">${marks[one.severity]}</span> ${one.title}</h3>
-<ul>${detailsOf(one, inspection).map((line) => html`<li>${withCode(line)}</li>`)}</ul><p><b>Fix:</b> ${withCode(one.remedy)}</p></article>`,
-  )
+/** A self-contained HTML report without scripts. Pure. */
+export function inspectionPage(whole: Inspection): string {
+  const inspection = { ...whole, findings: shownFindings(whole) }
+  const { cluster, at, survives, applications } = inspection
+  const findings = findingProblems(inspection)
+  const atRisk = applications?.atRisk.map(applicationProblem) ?? []
+  const verdicts = Object.entries(survives).map(([kind, verdict]) => verdictBox(kind, verdict, inspection))
   return html`${pageHead(`Inspection of ${cluster}`)}${style}
-<header><h1>${cluster} survives the loss of</h1><p>${summaryOf(inspection)} · ${at.replace('T', ' ').replace('Z', ' UTC')}</p></header>
-<main><div class="verdicts">${verdicts}</div>
-<h2>Zones and nodes</h2><p>Each box shows whether the cluster survives its loss.</p><div class="zones">${zoneBoxes(inspection)}</div>
-<h2>Findings</h2>${articles}</main></html>
+<header><h1>Inspection of ${cluster}</h1><p>${summaryOf(inspection)} · ${at.replace('T', ' ').replace('Z', ' UTC')}</p></header>
+<main><h2>What to do first</h2>${firstThings([...findings, ...atRisk])}
+<h2>Summary</h2><div class="verdicts">${verdicts}${applicationsBox(applications)}</div>
+<h2>Zones and nodes</h2><p>Each box shows the effect of losing it. <strong class="no">Red:</strong> something stops and may stay down. <strong class="degraded">Amber:</strong> something degrades, or comes back by itself.</p>${picture(inspection)}
+<h2>Applications</h2><p>${coverageOf(applications)}</p>${folded(
+    atRisk.map((one, index) => problemBox(one, index < maxApplications.open)),
+    maxApplications.shown,
+  )}
+<h2>Cluster findings</h2>${findings.length > 0 ? findings.map((one) => problemBox(one, !['unknown', 'note'].includes(one.severity))) : html`<p>No findings.</p>`}</main></html>
 `.markup
 }
 
-const withCode = (text: string): Markup[] =>
-  text.split('`').map((part, index) => (index % 2 === 1 ? html`<code>${part}</code>` : html`${part}`))
-
-function zoneBoxes({ nodes, zones }: Inspection): Markup[] {
-  const byZone = [...Map.groupBy(nodes, ({ zone = '' }) => zone)].sort(([one], [other]) =>
-    one.localeCompare(other),
+function verdictBox(kind: string, verdict: Verdict, { nodes, findings }: Inspection): Markup {
+  const ofRole = new Set(nodes.filter(({ role }) => role === kind).map(({ name }) => name))
+  const cause = findings.find(
+    (one) =>
+      one.severity === (verdict === 'no' ? 'failure' : verdict) &&
+      (kind === 'zone'
+        ? one.zones.length > 0 || one.check === 'zones'
+        : one.nodes.some((name) => ofRole.has(name))),
   )
-  return byZone.map(([name, some]) => {
-    const verdict = zones.find((zone) => zone.name === name)?.survives ?? 'none'
-    const plain = some.filter(
-      (node) => node.role === 'worker' && node.ready && node.runs.length === 0 && node.survives !== 'no',
-    )
-    const folded = new Set(plain.length > maxPlainWorkers ? plain : [])
-    const shown = some
-      .filter((node) => !folded.has(node))
-      .sort((one, other) => one.role.localeCompare(other.role))
-    const more =
-      folded.size > 0
-        ? html`<details><summary>${folded.size} more workers</summary>${plain.map(nodeBox)}</details>`
-        : ''
-    return html`<section class="zone ${verdict}"><h3>${name ? `Zone ${name}` : 'No zone'}<strong>${verdict === 'none' ? '' : verdictWords[verdict]}</strong></h3>${shown.map(nodeBox)}${more}</section>`
-  })
+  return html`<div class="${verdict}">Control plane survives the loss of any ${kind}<strong>${verdictWords[verdict]}</strong><small>${cause?.title ?? ''}</small></div>`
 }
 
-const nodeBox = ({ name, role, ready, runs, survives }: InspectedNode): Markup =>
-  html`<div class="node ${survives}"><div>${name}<strong>${verdictWords[survives]}</strong></div><small>${[role, ...(ready ? [] : ['not ready']), ...runs].join(' · ')}</small></div>`
+function applicationsBox(applications: Applications | undefined): Markup {
+  const names = applications?.atRisk.filter(({ accepted }) => !accepted).map(({ name }) => name) ?? []
+  const verdict = names.length > 0 ? 'no' : applications?.unseen.length === 0 ? 'yes' : 'unknown'
+  const count = verdict === 'unknown' ? 'unknown' : `${names.length} of ${applications?.total}`
+  return html`<div class="${verdict}">Applications at risk from the loss of one node or zone<strong>${count}</strong><small>${names.length > 0 ? someOf(names) : coverageOf(applications)}</small></div>`
+}
+
+function coverageOf(applications: Applications | undefined): string {
+  if (!applications) return 'Applications were not checked.'
+  const { total, atRisk, unseen } = applications
+  const accepted = atRisk.filter((one) => one.accepted).length
+  return [
+    `${total} checked, ${atRisk.length - accepted} at risk.`,
+    ...(accepted > 0 ? [`Accepted risks: ${accepted}.`] : []),
+    ...(unseen.length > 0 ? [`Could not see all ${andList(unseen)}.`] : []),
+  ].join(' ')
+}
