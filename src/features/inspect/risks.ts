@@ -57,7 +57,7 @@ const otherCertificates = (remedy: string): Finding =>
     check: 'certificate',
     title: 'Cannot check the certificates stored on the nodes',
     evidence: [
-      "Only the CAs, this kubeconfig's certificate and the responding server's certificate were checked",
+      "The API shows only the CAs and the responding server's certificate",
     ],
     remedy,
   })
