@@ -150,6 +150,7 @@ type HostsAction =
   | 'uncordon-hosts'
   | 'check-balancer'
   | 'compare-members'
+  | 'spread-dns'
   | 'copy-agent'
   | 'start-agent'
   | 'restore-etcd'

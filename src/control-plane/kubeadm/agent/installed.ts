@@ -3,6 +3,7 @@ import type { Component } from '../../../agent/installed/manifest.ts'
 import { print, reportWaiting } from '../../../agent/program.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { isReady, type Node, type Pod } from '../../../kube/api/objects.ts'
+import { dnsPodsPath, evictDnsPod, podToEvict } from '../../../kube/kubeadm/dns-pods.ts'
 import { readInstalled } from '../host/installed.ts'
 
 /**
@@ -33,8 +34,6 @@ export function installedKeeper(
   }
 }
 
-const pods = '/api/v1/namespaces/kube-system/pods'
-
 /**
  * The CoreDNS pods start while a new cluster has one node, and kubeadm's anti-affinity applies only at scheduling time.
  * @returns a check that evicts one pod if all share a node. It tries once per node count, because an administrator may
@@ -43,9 +42,9 @@ const pods = '/api/v1/namespaces/kube-system/pods'
 export function dnsSpreader(): (api: Pick<KubeApi, 'list' | 'each' | 'create'>) => Promise<void> {
   let triedWithNodes = 1
   return async (api) => {
-    const { items } = await api.list<Pod>(`${pods}?labelSelector=k8s-app%3Dkube-dns&resourceVersion=0`)
-    const isSettled = items.every((pod) => isReady(pod) && !pod.metadata?.deletionTimestamp)
-    if (items.length < 2 || !isSettled || new Set(items.map(({ spec }) => spec?.nodeName)).size > 1) return
+    const { items } = await api.list<Pod>(`${dnsPodsPath}&resourceVersion=0`)
+    const name = podToEvict(items)
+    if (name === undefined) return
     let nodes = 0
     await api.each<Node>('/api/v1/nodes', (node) => {
       // Kubernetes removes its own taints shortly after a node becomes Ready.
@@ -55,12 +54,7 @@ export function dnsSpreader(): (api: Pick<KubeApi, 'list' | 'each' | 'create'>) 
     const hasGrown = nodes > triedWithNodes
     triedWithNodes = Math.max(1, nodes)
     if (!hasGrown) return
-    const name = items[0]?.metadata?.name
     print(`all CoreDNS pods are on ${items[0]?.spec?.nodeName}: evicting ${name}`)
-    await api.create(`${pods}/${name}/eviction`, {
-      apiVersion: 'policy/v1',
-      kind: 'Eviction',
-      metadata: { name },
-    })
+    await evictDnsPod(api, name)
   }
 }

@@ -13,6 +13,7 @@ import type { Access } from '../observe/access.ts'
 import { type HostsObservation, observeHosts } from '../observe/hosts.ts'
 import { preflight } from '../preflight/preflight.ts'
 import { planAgentFiles, planAgentStart, planFencing } from './agents.ts'
+import { withDnsSpread } from './dns.ts'
 import { planHosts } from './hosts.ts'
 import { planSettings } from './settings.ts'
 import { currentSpares, failoverProblems, planSpares } from './spares.ts'
@@ -78,18 +79,24 @@ export async function planKubeadm(
     : { steps: [], problems: [] }
   const masters = masterNames(cluster)
   const hasFailedOver = masters.join() !== masterNames(declared.cluster).join()
-  const steps = listSteps(declaration, {
+  const listed = listSteps(declaration, {
     ...observation,
     upgrade: upgrade.steps,
     agentSettings: await desiredAgentSettings(store, cluster, await agents.sha256()),
     readySpares: observed ? await currentSpares(access(cluster), cluster, observed) : [],
-  }).map((step) => (hasFailedOver ? { ...step, masters } : step))
+  })
+  const dns =
+    observed && !keepsFailovers
+      ? await access(cluster).readApi((api) => withDnsSpread(api, listed))
+      : { steps: listed, problems: [] }
+  const steps = dns.steps.map((step) => (hasFailedOver ? { ...step, masters } : step))
   if (stepsOnly) return { steps, problems: [] }
   // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
   const mayDowngrade = upgrade.steps.length === 0 && stored.cluster.spec.kubernetesVersion !== version
   const problems = [
     ...(observed && mayDowngrade ? versionProblems(version, [observed.version]) : []),
     ...upgrade.problems,
+    ...dns.problems,
     ...(observed && keepsFailovers ? failoverProblems(declared.cluster, cluster, observed) : []),
   ]
   return {

@@ -1,5 +1,6 @@
 import { blocker, type Problem } from '../../../base/errors.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
+import { isMaster } from '../../../core/plan/host-node.ts'
 import type { Declaration } from '../../../spec/types.ts'
 import { keys } from '../../../state/store/keys.ts'
 import type { StateStore } from '../../../state/store/store.ts'
@@ -9,6 +10,7 @@ import type { HostsObservation } from '../observe/hosts.ts'
 import { balancerProblems, joinProblems } from './balancer.ts'
 import { refusals } from './cluster.ts'
 import { fencingProblems } from './fencing.ts'
+import { firstMasterProblems } from './first-master.ts'
 import { bootstrapProblems, newHostPreflight, takeoverProblems } from './new-hosts.ts'
 import { settingsProblems } from './settings.ts'
 import { earlyKubeletProblems, unsupported } from './upgrade.ts'
@@ -30,10 +32,13 @@ export async function preflight(
   if (split.length > 0) return split
   const isNew =
     nodesIn(steps, 'found-cluster').length > 0 && !(await store.get(keys.masterFiles(cluster.metadata.name)))
+  const [first, second] = observed?.nodes.filter(isMaster) ?? []
+  const grows = observed && first && !second && nodesIn(steps, 'add-members').length > 0
   return [
     ...unreachable.map((problem): Problem => ({ ...problem, severity: observed ? 'warning' : 'error' })),
     ...(observed ? await refusals(access, cluster, observed, steps) : []),
     ...problems,
+    ...(grows ? await access.readApi((api) => firstMasterProblems(api, observed, first)) : []),
     ...(observed ? earlyKubeletProblems(observed, steps) : []),
     ...(await settingsProblems(access, cluster, observation, steps)),
     ...(isNew ? bootstrapProblems(kubernetesVersion) : []),

@@ -10,6 +10,7 @@ import { addMembers, compareData } from './members.ts'
 import { removeHosts } from './remove-host.ts'
 import { retireMasters } from './retire-master.ts'
 import { configureHosts, recordSettings } from './settings.ts'
+import { spreadDns } from './spread-dns.ts'
 import { configurePower, copyAgents, startAgents } from './start-agents.ts'
 import type { StepContext } from './step-context.ts'
 import { restoreEndpoint, restoreHosts, undoMasters } from './undo.ts'
@@ -35,6 +36,7 @@ const steps: Record<
   'renew-certificates': renewCertificates,
   'check-balancer': checkBalancers,
   'compare-members': compareData,
+  'spread-dns': spreadDns,
   'upgrade-node': upgradeNodes,
   'configure-host': configureHosts,
   'record-settings': recordSettings,
