@@ -19,6 +19,7 @@ import { serveMetrics } from '../metrics/serve.ts'
 import { ownApi } from '../node/own-api.ts'
 import { reportOwnHealth } from '../node/own-health.ts'
 import { keepOwnNode } from '../node/own-node.ts'
+import { observeVoters, publishReport, writeReport } from '../node/publish-report.ts'
 import { declaredNode, keepRegistered } from '../node/registration.ts'
 import { repeat } from '../scheduler.ts'
 import { watchManifestCopies } from '../static-pod.ts'
@@ -154,6 +155,10 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
     .then(() => keepTrying(context, 'controllers', startControllers))
     .then(() => keepControllers(context))
   void runDuties(context, api, nodes)
+  void publishReport({
+    write: (text) => writeReport(adminConf, context.identity.machineId, text),
+    observe: async () => ({ etcd: await observeVoters(clientUrl(context.identity.cluster, 'main', seat)) }),
+  })
   void reportOwnHealth(context.identity.machineId, api, () => nodes()?.get(context.identity.machineId))
   await keepTrying(context, 'administrators', async () => {
     // This is forbidden until admin.conf has its permissions.

@@ -13,15 +13,22 @@ async function adminSocket(): Promise<string> {
   return `/proc/${pid.trim()}/root/run/admin.sock`
 }
 
+let knownSocket = ''
+
+/** Undefined unless a load balancer runs here. Asks systemd only after a restart. */
+export async function runningSocket(): Promise<string | undefined> {
+  if (!existsSync(balancerConfig)) return undefined
+  if (!existsSync(knownSocket)) knownSocket = await adminSocket()
+  return existsSync(knownSocket) ? knownSocket : undefined
+}
+
 export const closeEveryMs = 1_000
 
 /** Closes connections to apiservers that are down. A no-op on workers that use a shared load balancer. */
 export function sessionKeeper(): () => Promise<void> {
-  let socket = ''
   return async () => {
-    if (!existsSync(balancerConfig)) return
-    if (!existsSync(socket)) socket = await adminSocket()
-    if (existsSync(socket)) await closeDeadSessionsAt(socket)
+    const socket = await runningSocket()
+    if (socket) await closeDeadSessionsAt(socket)
   }
 }
 

@@ -53,6 +53,7 @@ import { installedKeeper } from './installed.ts'
 import { keepCrossSigned } from './key-history.ts'
 import { kubeletKeeper } from './kubelet-restarts.ts'
 import { livenessKeeper, probeEveryMs } from './liveness.ts'
+import { publishHostReport } from './node-report.ts'
 import { hostNode } from './own-node.ts'
 import { ownReservations } from './own-ports.ts'
 import { isActive, ownManifests } from './static-pods.ts'
@@ -85,6 +86,7 @@ export async function runResident(): Promise<void> {
   keepRules(() => ownReservations(settings.address, cluster))
   if (hasPodNetwork || hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
   void keepRegistered(context, hostNode({ name: node, role, hasPlugin: !hasPodNetwork }, isVoter))
+  void publishHostReport(settings)
   loop('name of the endpoint', 5_000, keepEndpointName)
   loop('load balancer', closeEveryMs, sessionKeeper())
   loop('redirect', 5_000, keepRedirect)

@@ -11,6 +11,7 @@ import { readFiles, writeFiles } from './files.ts'
 import { freezePodNetwork } from './freeze-network.ts'
 import { printAddon, pullImages } from './kubeadm.ts'
 import { endApiserver, forgetMaster, prepareMaster, startMember, startPods } from './master.ts'
+import { removeReport } from './node-report.ts'
 import { restartCertificateUsers } from './other-pods.ts'
 import { rebootMaster } from './reboot.ts'
 import {
@@ -73,6 +74,7 @@ export const tasks = {
   'end-drain': endDrain,
   'reboot-master': exclusive(rebootMaster),
   'working-components': workingComponents,
+  'remove-report': removeReport,
   'follow-marks': followMarks,
   'move-pods': exclusive(movePods),
   trial: smokeTestNode,

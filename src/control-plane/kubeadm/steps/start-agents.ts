@@ -1,7 +1,7 @@
 import { etcdToolsFolder } from '../../../agent/command.ts'
 import { networkPolicyRbac, podNetworkRbac } from '../../../agent/installed/access.ts'
 import { pathOf } from '../../../agent/installed/manifest.ts'
-import { agentFiles } from '../../../agent/tasks/protocol.ts'
+import { agentFiles, invokeTask } from '../../../agent/tasks/protocol.ts'
 import { HoldfastError } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
@@ -52,6 +52,7 @@ TimeoutStartSec=30
 WantedBy=multi-user.target
 `
 
+const removeReportTimeoutMs = 15_000
 const workloadsUnit = 'holdfast-workloads.service'
 /** Before there was an agent, these took backups. */
 const legacy = {
@@ -160,6 +161,9 @@ export async function releaseHost(
 /** Keeps backups, the pod network's devices and routes, and PVC data. */
 export async function removeAgent({ agents }: Pick<StepContext, 'agents'>, host: Host): Promise<void> {
   agents.forget(host)
+  await removeUnits(host, { stop: [agentUnit] })
+  // The agent may be missing or older, or the API may be down. A report that stays behind expires.
+  await invokeTask(host, 'remove-report', null, removeReportTimeoutMs).catch(() => {})
   await removeUnits(host, {
     remove: [agentUnit, ...legacy.backups],
     stop: [workloadsUnit],

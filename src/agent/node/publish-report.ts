@@ -1,0 +1,80 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../base/errors.ts'
+import { timestamp } from '../../base/time-limit.ts'
+import { fromKubeconfig } from '../../kube/api/api.ts'
+import {
+  type Observations,
+  renewAfterMs,
+  reportAnnotation,
+  reportFormat,
+} from '../../kube/api/node-report.ts'
+import { etcdClient } from '../../kube/etcd/client.ts'
+import { nodePath } from '../../kube/kubeadm/nodes.ts'
+import { readEtcdClientPki } from '../etcd/client-pki.ts'
+import { print } from '../program.ts'
+
+const pausesMs = { min: 2_000, max: 30_000 }
+
+interface Reporter {
+  write(text: string): Promise<void>
+  observe(): Promise<Observations>
+}
+
+/**
+ * Uses a new client each time, because kubelet rotates its certificate without changing its kubeconfig.
+ * @param text null removes the report
+ */
+export async function writeReport(kubeconfig: string, node: string, text: string | null): Promise<void> {
+  const api = await fromKubeconfig(kubeconfig, { timeoutMs: 10_000 })
+  await api
+    .patch(nodePath(node), { metadata: { annotations: { [reportAnnotation]: text } } })
+    .finally(() => api.close())
+}
+
+/**
+ * Writes the report when it changes or is due for renewal. A failure is only logged: the cluster does not need the
+ * report, so it must not fail `validate`.
+ * @returns one round, which returns the pause until the next. Changes come in bursts, so the pause grows after each.
+ */
+export function reportPublisher({ write, observe }: Reporter): () => Promise<number> {
+  let written = { text: '', atMs: 0 }
+  let changedMs = performance.now()
+  let isFailing = false
+  return async () => {
+    try {
+      const [atMs, observed] = [Date.now(), await observe()]
+      const text = JSON.stringify(observed)
+      // A write that timed out may have been applied.
+      if (isFailing || text !== written.text || Math.abs(atMs - written.atMs) >= renewAfterMs(observed)) {
+        await write(reportFormat.write({ at: timestamp(atMs), ...observed }))
+        if (text !== written.text) changedMs = performance.now()
+        written = { text, atMs }
+      }
+      isFailing = false
+    } catch (error) {
+      if (!isFailing) print(`cannot publish ${reportAnnotation}: ${messageOf(error)}`)
+      isFailing = true
+    }
+    return Math.min(pausesMs.max, Math.max(pausesMs.min, (performance.now() - changedMs) / 2))
+  }
+}
+
+/** Keeps this node's report for `inspect` up to date. Never returns. */
+export async function publishReport(reporter: Reporter): Promise<never> {
+  const round = reportPublisher(reporter)
+  for (;;) await sleep(await round())
+}
+
+/** Undefined unless the member at this URL is a voter that reaches a quorum. */
+export async function observeVoters(url: string): Promise<Observations['etcd']> {
+  const client = etcdClient({ endpoints: [url], ...(await readEtcdClientPki()) })
+  try {
+    const { members } = await client.memberList()
+    const voters = members.filter(({ isLearner }) => !isLearner).map(({ id }) => id)
+    return { member: (await client.status()).memberId, voters: voters.sort() }
+  } catch {
+    return undefined
+  } finally {
+    client.close()
+  }
+}
