@@ -44,10 +44,12 @@ export const inspectLarge: Measurement = {
   async run(bench) {
     const small = await measure(bench, { nodes: 50, pods: 2_000 })
     const large = await measure(bench, { nodes: 500, pods: 20_000 })
+    const without = await measure(bench, { nodes: 500, pods: 20_000 }, '--no-applications')
     return [
       { name: 'time at 10% scale', unit: 's', values: small.seconds, judged: 'median' },
       { name: 'time at full scale', unit: 's', values: large.seconds, judged: 'median' },
       ratio('time at full scale vs. 10% scale', large.seconds, small.seconds, 10),
+      ratio('time at full scale vs. `--no-applications`', large.seconds, without.seconds, 2),
       { name: 'peak memory at 10% scale', unit: 'MB', values: small.megabytes, judged: 'worst' },
       {
         name: 'peak memory at full scale',
@@ -60,14 +62,18 @@ export const inspectLarge: Measurement = {
   },
 }
 
-async function measure(bench: Bench, size: Size): Promise<{ seconds: number[]; megabytes: number[] }> {
+async function measure(
+  bench: Bench,
+  size: Size,
+  ...flags: string[]
+): Promise<{ seconds: number[]; megabytes: number[] }> {
   const kubeconfig = join(bench.folder, 'stand-in-kubeconfig')
   const close = await standInApi(size, kubeconfig)
   const found = { seconds: [] as number[], megabytes: [] as number[] }
   try {
     for (let round = 0; round < bench.rounds; round += 1) {
       const startedMs = performance.now()
-      const child = bench.start(['inspect', '--kubeconfig', kubeconfig, '--output', 'json'])
+      const child = bench.start(['inspect', '--kubeconfig', kubeconfig, '--output', 'json', ...flags])
       let kilobytes = Number.NaN
       const timer = setInterval(async () => {
         const status = await readFile(`/proc/${child.pid}/status`, 'utf8').catch(() => '')
@@ -78,8 +84,12 @@ async function measure(bench: Bench, size: Size): Promise<{ seconds: number[]; m
       )
       found.seconds.push((performance.now() - startedMs) / 1000)
       found.megabytes.push(kilobytes / 1000)
-      const { nodes, findings = [] }: Partial<Inspection> = JSON.parse(output)
-      if (nodes?.length !== size.nodes || findings.some(({ check }) => check === 'access'))
+      const { nodes, findings = [], applications }: Partial<Inspection> = JSON.parse(output)
+      if (
+        applications?.unseen.length ||
+        nodes?.length !== size.nodes ||
+        findings.some(({ check }) => check === 'access')
+      )
         throw new Error(`inspect did not read everything: ${output.slice(0, 1500)}`)
     }
   } finally {

@@ -21,6 +21,7 @@ const node = (index: number): object => ({
   status: {
     conditions,
     addresses: [{ type: 'InternalIP', address: `198.18.${index >> 8}.${index & 255}` }],
+    allocatable: { cpu: '16', memory: '64Gi', pods: '110' },
     images: pulledImages,
   },
 })
@@ -28,20 +29,58 @@ const node = (index: number): object => ({
 /** They make a pod about 6 KB, as its managed fields and status do. */
 const env = Array.from({ length: 100 }, (_, index) => ({ name: `SETTING_${index}`, value: 'x'.repeat(25) }))
 
-/** Each node has a pod of kube-proxy, and every tenth one of CoreDNS. */
-function pod(index: number, { nodes }: Size): object {
+const podsPerApplication = 5
+const metadataOf = (index: number) => ({
+  name: `app-${index}`,
+  namespace: `team-${index % 200}`,
+  labels: { app: `app-${index}` },
+})
+
+/** A tenth of the applications have a spread constraint, and a tenth avoid another one. */
+function podSpec(index: number): object {
+  const term = (of: number) => ({
+    topologyKey: 'kubernetes.io/hostname',
+    labelSelector: { matchLabels: metadataOf(of).labels },
+  })
+  const requests = { cpu: `${50 + (index % 20) * 10}m`, memory: `${128 * (1 + (index % 7))}Mi` }
+  return {
+    containers: [{ name: 'app', image: 'none', env, resources: { requests } }],
+    ...[
+      { topologySpreadConstraints: [{ ...term(index), maxSkew: 5, whenUnsatisfiable: 'DoNotSchedule' }] },
+      {
+        affinity: {
+          podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [term(index + 200)] },
+        },
+      },
+    ][index % 10],
+  }
+}
+
+const deployment = (index: number): object => ({
+  metadata: metadataOf(index),
+  spec: { selector: { matchLabels: metadataOf(index).labels }, template: { spec: podSpec(index) } },
+})
+const service = (index: number): object => ({
+  metadata: metadataOf(index),
+  spec: { selector: metadataOf(index).labels },
+})
+
+/** Each node has a pod of kube-proxy, and every tenth one of CoreDNS. Every application stops with one node. */
+function pod(index: number, { nodes, pods }: Size): object {
+  const application = index % (pods / podsPerApplication)
+  const { name, namespace, labels } = metadataOf(application)
   const isProxy = index < nodes
   const app = isProxy ? 'kube-proxy' : index < 2 * nodes && index % 10 === 0 ? 'kube-dns' : undefined
   return {
     metadata: {
       name: `pod-${index}`,
-      namespace: app ? 'kube-system' : `team-${index % 200}`,
-      labels: { 'k8s-app': app },
-      ownerReferences: [{ kind: isProxy ? 'DaemonSet' : 'ReplicaSet', name: app ?? `app-${index % 2000}` }],
+      namespace: app ? 'kube-system' : namespace,
+      labels: app ? { 'k8s-app': app } : { ...labels, 'pod-template-hash': 'x' },
+      ownerReferences: [{ kind: isProxy ? 'DaemonSet' : 'ReplicaSet', name: app ?? `${name}-x` }],
     },
     spec: {
       nodeName: `node-${index % nodes}`,
-      containers: [{ name: 'app', image: 'none', env }],
+      ...podSpec(app ? 2 : application),
       volumes: isProxy ? [{ configMap: { name: 'kube-proxy' } }] : [],
     },
     status: { conditions },
@@ -53,9 +92,14 @@ function answer({ pathname, searchParams }: URL, size: Size): object | undefined
   if (pathname.endsWith('/kube-proxy')) return { data: { kubeconfig: 'server: https://198.18.0.1:6443' } }
   const [from, limit] = [Number(searchParams.get('continue')), Number(searchParams.get('limit'))]
   if (limit === 0) return pathname === '/metrics' ? {} : undefined
-  const count = { '/api/v1/nodes': size.nodes, '/api/v1/pods': size.pods }[pathname] ?? 0
+  const lists: Record<string, [number, typeof pod]> = {
+    '/api/v1/nodes': [size.nodes, node],
+    '/api/v1/pods': [size.pods, pod],
+    '/api/v1/services': [size.pods / podsPerApplication, service],
+    '/apis/apps/v1/deployments': [size.pods / podsPerApplication, deployment],
+  }
+  const [count, make] = lists[pathname] ?? [0, node]
   const to = Math.min(count, from + limit)
-  const make = pathname.endsWith('pods') ? pod : node
   const items = Array.from({ length: to - from }, (_, index) => make(from + index, size))
   return { metadata: to < count ? { continue: String(to) } : {}, items }
 }

@@ -107,6 +107,9 @@ export function remedyFor(
     labelSelector: controller?.selector ?? { matchLabels: Object.fromEntries(common) },
     ...(kind === 'Deployment' && { matchLabelKeys: ['pod-template-hash'] }),
   }
+  const existing = pod.rules.spread
+    .filter(({ topologyKey }) => topologyKey !== constraint.topologyKey)
+    .map(({ topologyKey }) => ({ topologyKey, nodeTaintsPolicy: 'Honor' }))
   const first = worst.cause && prerequisites[worst.cause]
   // A relative budget grows with the replicas.
   const relative = budgets.filter(
@@ -124,7 +127,10 @@ export function remedyFor(
     commands: [
       patch(
         workload,
-        { ...(worst.cause === 'pinned' && { nodeName: null }), topologySpreadConstraints: [constraint] },
+        {
+          ...(worst.cause === 'pinned' && { nodeName: null }),
+          topologySpreadConstraints: [constraint, ...existing],
+        },
         replicas,
       ),
       ...relative.map(({ name }) =>

@@ -1,3 +1,4 @@
+import { canBlock, leavesNode, maxCompared, type Rival, resourceBounds } from './contention.ts'
 import {
   type Filter,
   type FilterName,
@@ -10,7 +11,7 @@ import {
 } from './filters.ts'
 import { hostnameLabel } from './read.ts'
 import { cached, type Replica, type Rules } from './replica.ts'
-import { combine, headroom, type Resources } from './resources.ts'
+import { headroom } from './resources.ts'
 import { freeBeside, type NodeInfo } from './snapshot.ts'
 
 /** `contended`: it depends on where other replacements go. A filter's name: that filter rejects the last nodes. */
@@ -22,18 +23,8 @@ export type Placement = 'fits' | 'new-node' | 'contended' | 'preempts' | FilterN
  */
 export type Scheduler = (twins: readonly [Replica, ...Replica[]], count: number) => Placement
 
-/** Other pods can block a set of nodes only if the nodes' costs add up to no more than the budget. */
-interface Bound {
-  cost(node: NodeInfo): number
-  budget: number
-}
-
-/** Above this, checking each competitor against each node takes too long. */
-const maxCompared = 50
-
 const passesAll = (filters: readonly Filter[]) => (node: NodeInfo) =>
   filters.every(({ passes }) => passes(node))
-const sum = (values: readonly number[]): number => values.reduce((one, other) => one + other, 0)
 const resourceFilter = ({ requests }: Rules): Filter => ({
   name: 'resources',
   passes: ({ free }) => headroom(free, requests) >= 0,
@@ -60,6 +51,17 @@ export function schedulerFor(loss: Loss, isScalable: (node: NodeInfo) => boolean
   const competitors = new Set([...displaced, ...snapshot.pending].filter((pod) => nodes.some(canUse(pod))))
   const boundsFor = resourceBounds([...competitors], nodes, canUse)
 
+  const rivals = new Map<Replica, Rival>()
+  const rivalOf = (pod: Replica) =>
+    cached(rivals, pod, () => {
+      const preempts = mayPreempt(pod, loss)
+      // No other replacement can make these filters pass.
+      const lasting = preempts
+        ? []
+        : podFilters(pod, loss).filter(({ name }) => name === 'ports' || name === 'anti-affinity')
+      return { pod, preempts, nodes: nodes.filter(canUse(pod)).filter(passesAll(lasting)) }
+    })
+
   function place(
     pod: Replica,
     own: ReadonlySet<Replica>,
@@ -76,6 +78,10 @@ export function schedulerFor(loss: Loss, isScalable: (node: NodeInfo) => boolean
       .filter(({ pods }) => pods.length > 0)
     if (hasNode && boundsFor(pod, own).some((bound) => leavesNode(bound, nodes, isFeasible, contended)))
       return 'fits'
+    if (hasNode && competitors.size <= maxCompared && nodes.length <= maxCompared) {
+      const others = [...competitors].filter((one) => !own.has(one)).map(rivalOf)
+      if (!canBlock(nodes.filter(isFeasible), pod.rules.requests, others, contended)) return 'fits'
+    }
     const isTemplate = (node: NodeInfo) =>
       isScalable(node) && node.isReady && !(loss.kind === 'zone' && lost.has(node.name))
     if (snapshot.nodes.some((node) => isTemplate(node) && isFeasible(newNodeLike(node)))) return 'new-node'
@@ -118,81 +124,6 @@ export function schedulerFor(loss: Loss, isScalable: (node: NodeInfo) => boolean
           compute,
         )
   }
-}
-
-function resourceBounds(
-  competitors: readonly Replica[],
-  nodes: readonly NodeInfo[],
-  canUse: (pod: Replica) => Filter['passes'],
-) {
-  const demands = competitors.map(({ rules }) => rules.requests)
-  const [total, largest, supply] = [
-    combine(demands),
-    combine(demands, Math.max),
-    combine(
-      nodes.map(({ free }) => free),
-      (all, one) => all + Math.max(0, one),
-    ),
-  ]
-  const shareOf = (requests: Resources) =>
-    Math.max(...Object.entries(requests).map(([name, amount]) => amount / (supply[name] || 1)))
-  const shares = sum(demands.map(shareOf))
-  const byNode = new Map<NodeInfo, Resources>()
-  const demandOn = (node: NodeInfo) =>
-    competitors.length > maxCompared
-      ? total
-      : cached(byNode, node, () =>
-          combine(competitors.filter((one) => canUse(one)(node)).map(({ rules }) => rules.requests)),
-        )
-  return ({ rules: { requests } }: Replica, own: ReadonlySet<Replica>): Bound[] => [
-    // Filling a node takes at least this many pods.
-    {
-      cost: ({ free }) => Math.floor(headroom(free, requests, largest)) + 1,
-      budget: competitors.length - own.size,
-    },
-    // It also takes this share of the cluster's free resources.
-    { cost: ({ free }) => headroom(free, requests, supply), budget: shares - own.size * shareOf(requests) },
-    // A node cannot be filled if it has room for every pod that may use it.
-    {
-      cost: (node) =>
-        Number(
-          Object.entries(requests).every(
-            ([name, amount]) =>
-              (demandOn(node)[name] ?? 0) + (1 - own.size) * amount <= (node.free[name] ?? 0),
-          ),
-        ),
-      budget: 0,
-    },
-  ]
-}
-
-const roundingError = 1e-9
-
-/** Assumes the worst: the pods of each contended filter block its most valuable domains at no cost. */
-function leavesNode(
-  { cost, budget }: Bound,
-  nodes: readonly NodeInfo[],
-  isFeasible: Filter['passes'],
-  contended: readonly PodFilter[],
-): boolean {
-  const blocked = contended.flatMap(({ pods, domainOf, slack }) => {
-    const domains = [
-      ...Map.groupBy(
-        nodes.filter((node) => isFeasible(node) && slack(node) < pods.length),
-        domainOf,
-      ).values(),
-    ]
-    const podsPerDomain = Math.min(...domains.flat().map(slack)) + 1
-    return domains
-      .map((some) => sum(some.map(cost)))
-      .sort((one, other) => other - one)
-      .slice(0, Math.floor(pods.length / podsPerDomain))
-  })
-  let left = budget + sum(blocked) + roundingError
-  return nodes.some((node) => {
-    if (isFeasible(node)) left -= cost(node)
-    return left < 0
-  })
 }
 
 const mayPreempt = ({ rules }: Replica, { snapshot }: Loss): boolean =>

@@ -1,0 +1,242 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, expect, test } from 'vitest'
+import { inspectionExitCode } from '../../../src/cli/show-inspection.ts'
+import { gatherWithApplications } from '../../../src/features/inspect/applications/read.ts'
+import { requestsOf } from '../../../src/features/inspect/applications/resources.ts'
+import { inspectionOf } from '../../../src/features/inspect/report.ts'
+import { KubeApiError } from '../../../src/kube/api/api.ts'
+import { testCli } from '../../cli/support.ts'
+
+/* A managed cluster. A node's zone is the first letter of its name. */
+
+const [zone, host] = ['topology.kubernetes.io/zone', 'kubernetes.io/hostname']
+const version = 'v1.37.3-eks-0'
+const ready = (status = 'True') => [{ type: 'Ready', status }]
+const cpu = (amount: string) => ({ containers: [{ name: 'main', resources: { requests: { cpu: amount } } }] })
+const object = (kind: string, name: string, spec = {}, metadata = {}, status = {}) => ({
+  kind,
+  metadata: { name, namespace: 'shop', ...metadata },
+  spec,
+  status,
+})
+const node = (name: string, status = 'True') =>
+  object(
+    'Node',
+    name,
+    {},
+    { namespace: undefined, labels: { [zone]: name[0] } },
+    { conditions: ready(status), allocatable: { cpu: '4' }, nodeInfo: { kubeletVersion: version } },
+  )
+const pods = (name: string, on: string, spec = {}, kind = 'ReplicaSet', metadata = {}) =>
+  on.split(' ').map((nodeName, index) =>
+    object(
+      'Pod',
+      kind ? `${name}-${index}` : name,
+      { nodeName, ...cpu('0'), ...spec },
+      {
+        labels: { app: name, 'pod-template-hash': 'x' },
+        ownerReferences: kind ? [{ kind, name: kind === 'ReplicaSet' ? `${name}-x` : name }] : [],
+        ...metadata,
+      },
+      { conditions: ready() },
+    ),
+  )
+const web = (spec = {}, kind?: string) => pods('web', 'a1', spec, kind)
+const base = [
+  ...['a1', 'a2', 'b1'].map((name) => node(name)),
+  ...pods('coredns', 'a2 b1', {}, 'ReplicaSet', {
+    namespace: 'kube-system',
+    labels: { 'k8s-app': 'kube-dns' },
+  }),
+]
+const claim = { volumes: [{ persistentVolumeClaim: { claimName: 'data' } }] }
+const volume = (spec: object) =>
+  object('PersistentVolume', 'data', {
+    claimRef: { namespace: 'shop', name: 'data' },
+    accessModes: ['ReadWriteOnce'],
+    ...spec,
+  })
+const only = (key: string, value: string) => ({
+  nodeAffinity: {
+    required: { nodeSelectorTerms: [{ matchExpressions: [{ key, operator: 'In', values: [value] }] }] },
+  },
+})
+const disk = { csi: { driver: 'disk' } }
+const term = { topologyKey: zone, labelSelector: { matchLabels: { app: 'web' } } }
+const spread = (more = {}) => ({ topologySpreadConstraints: [{ ...term, maxSkew: 1, ...more }] })
+const budget = object('PodDisruptionBudget', 'web', { minAvailable: 2, selector: term.labelSelector })
+const full = pods('other', 'a2 b1', cpu('3500m'))
+const autoscaler = pods('cluster-autoscaler', 'b1')
+const accepting = (value: string) => ({ annotations: { 'holdfast.dev/accept-outage': value } })
+
+type Objects = (ReturnType<typeof object> | ReturnType<typeof object>[])[]
+
+async function inspect(objects: Objects, forbidden = /^$/) {
+  const source = {
+    version,
+    pems: {},
+    async each(path: string, onObject) {
+      if (forbidden.test(path)) throw new KubeApiError(403, 'Forbidden', 'forbidden')
+      for (const one of [...base, ...objects.flat()])
+        if (new RegExp(`/${one.kind}e?s(\\?|$)`, 'i').test(path)) onObject(one)
+    },
+    tryGet: async () => undefined,
+    metrics: async () => [],
+  }
+  const facts = await gatherWithApplications(source as never, { exec: false, withApplications: true })
+  return inspectionOf(facts, { cluster: 'shop', nowMs: 0, assumed: [], withZones: true })
+}
+
+const outagesOf = async (objects: Objects) =>
+  (await inspect(objects)).applications.atRisk.find(({ name }) => name === 'shop/web')?.outages ?? []
+
+test.each<[string, string, string, Objects]>([
+  ['one replica', 'yes', 'yes', [web()]],
+  ['replicas in one zone', '', 'yes', [pods('web', 'a1 a2')]],
+  ['replicas in two zones', '', '', [pods('web', 'a1 b1')]],
+  ['the other replica on a dead node', 'yes', 'yes', [pods('web', 'a1 c1'), node('c1', 'Unknown')]],
+  ['a budget', 'yes', 'yes', [pods('web', 'a1 b1'), budget]],
+  ['a bare pod', 'no', 'no', [web({}, '')]],
+  ['a Job', '', '', [web({}, 'Job')]],
+  ['a StatefulSet', 'after-fencing', 'after-fencing', [web({}, 'StatefulSet')]],
+  ['an operator', 'unknown', 'unknown', [web({}, 'Cluster')]],
+  ['another scheduler', 'unknown', 'unknown', [web({ schedulerName: 'volcano' })]],
+  [
+    'nodeName in the template',
+    'no',
+    'no',
+    [web(), object('Deployment', 'web', { template: { spec: { nodeName: 'a1' } } })],
+  ],
+  ['a toleration for everything', 'no', 'no', [web({ tolerations: [{ operator: 'Exists' }] })]],
+  ['a zonal disk', 'after-fencing', 'no', [web(claim), volume({ ...disk, ...only(zone, 'a') })]],
+  [
+    'a driver that attaches nothing',
+    'yes',
+    'yes',
+    [web(claim), volume(disk), object('CSIDriver', 'disk', { attachRequired: false })],
+  ],
+  ['a local volume and an autoscaler', 'no', 'no', [web(claim), volume(only(host, 'a1')), autoscaler]],
+  ['a volume that is not visible', 'unknown', 'unknown', [web(claim)]],
+  ['full nodes', 'no', 'no', [web(cpu('1')), full]],
+  ['an exact fit', 'yes', 'yes', [web(cpu('0.5')), full]],
+  ['full nodes and a priority', 'unknown', 'unknown', [web({ ...cpu('1'), priority: 9 }), full]],
+  ['full nodes and an autoscaler', 'probably', 'probably', [web(cpu('1')), full, autoscaler]],
+  [
+    'an autoscaler in the lost zone',
+    'probably',
+    'no',
+    [web({ ...cpu('1'), nodeSelector: { [zone]: 'a' } }), full, autoscaler],
+  ],
+  [
+    'a competitor',
+    'yes',
+    'unknown',
+    [web(cpu('2')), pods('other', 'a1', cpu('2')), pods('third', 'a2 b1', cpu('1'))],
+  ],
+  ['a spread constraint', 'yes', 'no', [pods('web', 'a1 b1', spread()), budget]],
+  [
+    'one that honors taints',
+    'yes',
+    'yes',
+    [pods('web', 'a1 b1', spread({ nodeTaintsPolicy: 'Honor' })), budget],
+  ],
+  [
+    'anti-affinity to the old pod',
+    'after-fencing',
+    'no',
+    [
+      pods('web', 'a1 b1', {
+        affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [term] } },
+      }),
+      budget,
+    ],
+  ],
+  ['most of a zone down', 'no', 'yes', [web(), node('a3', 'Unknown'), node('a4', 'Unknown')]],
+])('%s: "%s" with the node, "%s" with the zone', async (_, ofNode, ofZone, objects) => {
+  const outages = await outagesOf(objects)
+
+  expect(['a1', 'a'].map((place) => outages.find(({ name }) => name === place)?.comesBack ?? '')).toEqual([
+    ofNode,
+    ofZone,
+  ])
+})
+
+test('nothing comes back if the only master is lost too', async () => {
+  const mirror = { namespace: 'kube-system', annotations: { 'kubernetes.io/config.mirror': '1' } }
+  const master = ['etcd', 'kube-apiserver', 'kube-scheduler', 'kube-controller-manager'].map((name) =>
+    pods(`${name}-a2`, 'a2', {}, '', mirror),
+  )
+
+  expect(await outagesOf([web(), ...master])).toMatchObject([
+    { name: 'a', comesBack: 'no' },
+    { name: 'a1', comesBack: 'yes' },
+  ])
+})
+
+test('the time includes the toleration and the eviction rate', async () => {
+  const tolerations = [{ operator: 'Exists', effect: 'NoExecute', tolerationSeconds: 30 }]
+
+  expect(await outagesOf([web({ tolerations })])).toMatchObject([{ seconds: 80 }, { seconds: 90 }])
+})
+
+test('requests include sidecars, init containers and overhead', () => {
+  const initContainers = [{ ...cpu('0.1').containers[0], restartPolicy: 'Always' }, ...cpu('2').containers]
+
+  expect(requestsOf({ ...cpu('1'), initContainers, overhead: { cpu: '7m', memory: '1.5Ki' } })).toEqual({
+    cpu: 2107,
+    memory: 1536,
+    pods: 1,
+  })
+})
+
+test('exposed workloads come first, then those that are down, then those that stay down', async () => {
+  const status = { loadBalancer: { ingress: [{ ip: '192.0.2.1' }] } }
+  const { applications, survives } = await inspect([
+    node('c1', 'Unknown'),
+    pods('web', 'b1 b1'),
+    pods('db', 'c1', {}, 'StatefulSet', { deletionTimestamp: '2026-01-01T00:00:00Z' }),
+    pods('files', 'a1', claim, 'StatefulSet'),
+    volume(only(host, 'a1')),
+    pods('proxy', 'a1'),
+    object('Service', 'edge', { type: 'LoadBalancer', selector: { app: 'proxy' } }, {}, status),
+    object('Ingress', 'site', {}, {}, status),
+  ])
+
+  expect(survives.worker).toBe('yes')
+  expect(applications.atRisk).toMatchObject([
+    { name: 'shop/proxy', exposedBy: ['LoadBalancer shop/edge', 'Ingress shop/site'] },
+    { name: 'shop/db', down: true },
+    { name: 'shop/files' },
+    { name: 'shop/web' },
+  ])
+})
+
+test('the old role gives a partial report and the same exit code', async () => {
+  const report = await inspect([pods('web', 'a1 b1')], /persistentvolumes|ingresses/)
+
+  expect(report.applications.unseen).toEqual(['Ingresses', 'PersistentVolumes'])
+  expect([inspectionExitCode(report, true), inspectionExitCode(report, false, true)]).toEqual([0, 5])
+})
+
+const cli = testCli()
+afterAll(() => cli.remove())
+
+test.each<[string, number, Objects]>([
+  ['--strict', 0, [web()]],
+  ['--fail-on-applications', 3, [web()]],
+  ['--fail-on-applications -n kube-system', 0, [web()]],
+  ['--fail-on-applications -n shoop', 2, [web()]],
+  ['--fail-on-applications --no-applications', 2, [web()]],
+  ['--fail-on-applications', 0, [web(), object('Deployment', 'web', {}, accepting('any'))]],
+  ['--fail-on-applications', 3, [web(), object('Deployment', 'web', {}, accepting('zone'))]],
+  ['--fail-on-applications', 0, [pods('web', 'a1 a2'), object('Namespace', 'shop', {}, accepting('zone'))]],
+])('%s exits with %i (%#)', async (words, code, objects) => {
+  const file = join(cli.cwd, 'dump.json')
+  const dated = object('ConfigMap', 'date', {}, { creationTimestamp: '2026-12-01T00:00:00Z' })
+  writeFileSync(file, JSON.stringify({ kind: 'List', items: [...base, dated, ...objects.flat()] }))
+
+  expect(await cli.run(['inspect', '--from', file, '--assume-complete', ...words.split(' ')])).toMatchObject({
+    code,
+  })
+})
