@@ -90,10 +90,13 @@ export async function releaseCluster(operation: Operation, name: string): Promis
     async (lock) => {
       // The operation that had the lock may have added hosts.
       const declared = await readDeclared(store, name)
-      await removeAgents(operation, declared.declaration.cluster)
+      const hosts = await ownHosts(operation, declared.declaration.cluster)
+      await removeAgents(operation, declared.declaration.cluster, hosts)
       const cluster = await clusterOf(operation, declared)
       if (declared.declaration.cluster.spec.recycleBin) await releaseBin(operation, cluster)
-      await releaseSmokeTest(operation, cluster)
+      // A host that now belongs to another cluster would lead to that cluster's API.
+      if (hosts.length === declared.declaration.cluster.spec.hosts?.length)
+        await releaseSmokeTest(operation, cluster)
       await refuseLostLock(lock, name)
       await deleteRecords(store, name, [keys.clusterSpec(name)])
     },
@@ -116,8 +119,11 @@ async function ownHosts(operation: Operation, { metadata, spec }: ClusterSpec): 
   return (spec.hosts ?? []).filter(({ name }) => !foreign.includes(name))
 }
 
-async function removeAgents(operation: Operation, cluster: ClusterSpec): Promise<void> {
-  const hosts = await ownHosts(operation, cluster)
+async function removeAgents(
+  operation: Operation,
+  cluster: ClusterSpec,
+  hosts: readonly HostSpec[],
+): Promise<void> {
   const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
   const kubeadm = await operation.hostsProvider()
   const { hostOf } = kubeadm.access(cluster)
