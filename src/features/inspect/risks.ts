@@ -129,7 +129,7 @@ function endOfLife({ version }: Facts, layout: Layout, nowMs: number): Finding[]
   const [, minor] = versionNumbers(version)
   const nearest = Math.min(Math.max(minor, oldest), newest)
   const endMs = Date.parse(endsOfLife[nearest] ?? '') + (minor - nearest) * releaseEveryMs
-  if (!(nowMs > endMs)) return []
+  if (minor === 0 || !(nowMs > endMs)) return []
   const when = minor === nearest ? `on ${dateOf(endMs)}` : `around ${dateOf(endMs).slice(0, 7)}`
   return [
     finding('warning', {
