@@ -91,7 +91,7 @@ export function reportedRoutes(known: InspectionContext): (host: string, node: s
         ? through([first.node], 'nginx runs only there')
         : unknown(`nginx on ${first.node} does not forward to every master`)
     if (first?.kind !== 'vip') return undefined
-    if (serving.some((node) => layout.isReady(node) && !reports.has(node))) return unreported
+    if (serving.some((node) => layout.isUp(node) && !reports.has(node))) return unreported
     return through(
       serving.filter((node) => carriers.some((one) => one.node === node)),
       'keepalived serves the VIP there',
@@ -100,7 +100,7 @@ export function reportedRoutes(known: InspectionContext): (host: string, node: s
 
   function routeFrom(node: string, host: string): Route {
     // A node that is already down has no access to lose.
-    if (!layout.isReady(node)) return { kind: 'balanced' }
+    if (!layout.isUp(node)) return { kind: 'balanced' }
     const { endpoint, backends = [ownApiserver] } = reports.get(node) ?? {}
     if (endpoint?.name !== host) return unreported
     return (
