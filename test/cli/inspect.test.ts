@@ -138,10 +138,11 @@ describe('a report', () => {
   test('reads every page, only with GET, and leaves no home or cache', async () => {
     const { code, out } = await inspect()
 
-    expect([code, out.split('\n', 2)]).toEqual([
+    expect([code, out.split('\n', 3)]).toEqual([
       5,
       [
         'shop: the control plane survives the loss of: any worker unknown · any master unknown · any zone unknown',
+        '      no applications found',
         'kubeadm · Kubernetes v1.37.3 · nodes: 5 · zones: 3',
       ],
     ])

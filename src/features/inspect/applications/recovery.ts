@@ -70,7 +70,7 @@ export function recoveryFrom(
     const [pod] = twins
     const bound = whyBound(pod, snapshot)
     if (bound) return bound
-    if (breaks('etcd-quorum', 'etcd-servers', 'control-plane'))
+    if (breaks('etcd-quorum', 'etcd-servers', 'datastore', 'control-plane'))
       return cannotStart('the control plane stops too', 'cluster')
     const first = scheduler(false)(twins, count)
     const wait = whyWaiting(pod, loss) ?? (isRejected(first) ? `until then, ${reasons[first]}` : undefined)
