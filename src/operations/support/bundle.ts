@@ -22,6 +22,7 @@ import { listEvents } from '../events/events.ts'
 import { pods, units } from '../machines/log-sources.ts'
 import { journalCommand, podLogScript } from '../machines/logs.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
+import { bundledNode, bundledPod } from './objects.ts'
 import { knownSecrets, redactor, withoutFreeTexts } from './redact.ts'
 
 export interface SupportBundle {
@@ -36,7 +37,7 @@ const limitMs = 60_000
 
 /**
  * Collects what helps to diagnose a problem. It changes nothing, and skips whatever is down. It never writes keys,
- * Secrets, ConfigMaps or pod specs.
+ * Secrets, ConfigMaps, or pods' commands, variables and volumes.
  */
 export async function writeSupportBundle(
   operation: Operation,
@@ -112,14 +113,17 @@ function ensureWritable(file: string): void {
 
 function stateSources(operation: Operation, cluster: Cluster): Record<string, () => Promise<unknown>> {
   type Found = KubeObject & Record<string, unknown>
-  const list = (path: string, fields: readonly string[]) => () =>
-    withAdminApi(cluster, async (api) =>
-      (await api.list<Found>(path)).items.map((item) => ({
-        name: item.metadata?.name,
-        ...Object.fromEntries(fields.map((field) => [field, item[field]])),
-      })),
-    )
-  const ofEvents = ['lastTimestamp', 'type', 'reason', 'message']
+  const list =
+    <T>(path: string, keep: (item: T) => object) =>
+    () =>
+      withAdminApi(cluster, async (api) => (await api.list<T>(path)).items.map(keep))
+  const ofEvents = ({ metadata, lastTimestamp, type, reason, message }: Found) => ({
+    name: metadata?.name,
+    lastTimestamp,
+    type,
+    reason,
+    message,
+  })
   return {
     'machines.json': () => listMachines(operation, cluster),
     'validate.json': () => validateCluster(operation, cluster, { waitMs: 0 }),
@@ -127,8 +131,8 @@ function stateSources(operation: Operation, cluster: Cluster): Record<string, ()
     'events.json': () => listEvents(operation, cluster.name),
     'certificates.json': () => listCertificates(cluster),
     'backups.json': async () => (await backupsOf(operation, cluster)).list(cluster.name, ignoreUnreadable),
-    'kubernetes/nodes.json': list('/api/v1/nodes', ['spec', 'status']),
-    'kubernetes/system-pods.json': list('/api/v1/namespaces/kube-system/pods', ['status']),
+    'kubernetes/nodes.json': list('/api/v1/nodes', bundledNode),
+    'kubernetes/system-pods.json': list('/api/v1/namespaces/kube-system/pods', bundledPod),
     'kubernetes/system-events.json': list('/api/v1/namespaces/kube-system/events', ofEvents),
   }
 }
