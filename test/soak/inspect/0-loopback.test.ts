@@ -6,9 +6,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { execa } from 'execa'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { etcdRecipe } from '../../../src/assets/catalog.ts'
+import { etcdRecipe, kubernetesRecipe } from '../../../src/assets/catalog.ts'
 import { componentVersions } from '../../../src/assets/versions.ts'
 import { kubernetes } from '../../../src/base/constants.ts'
+import { dumpCommand } from '../../../src/features/inspect/dump/contents.ts'
 import { issueCertificate } from '../../../src/state/pki/certificates.ts'
 import { ensureClusterPki } from '../../../src/state/pki/cluster-pki.ts'
 import { renderKubeconfig } from '../../../src/state/pki/kubeconfig.ts'
@@ -195,4 +196,36 @@ test('the audit log has only reads, and none of a Secret', () => {
 
   expect(new Set(events.map(({ verb }) => verb))).toEqual(new Set(['get', 'list']))
   expect(events.filter(({ objectRef }) => objectRef?.resource === 'secrets')).toEqual([])
+})
+
+test("kubectl's dumps give the same results as the API", async () => {
+  const binaries = await folderOf(kubernetesRecipe(componentVersions(kubernetes.defaultVersion)))
+  const env = { PATH: binaries, HOME: folder, KUBECONFIG: bare.kubeconfig }
+  const from = async (command: string, ...words: string[]) => {
+    await execa(command, { shell: true, cwd: cli.cwd, env })
+    return JSON.parse((await cli.run(['inspect', '-o', 'json', '--from', ...words])).out)
+  }
+  const live = await inspect()
+
+  for (const format of ['json', 'yaml']) {
+    const whole = await from(dumpCommand.replace('-o json', `-o ${format}`), 'dump.json', '--assume-complete')
+    expect(whole).toMatchObject({
+      survives: live.survives,
+      nodes: live.nodes,
+      applications: live.applications,
+    })
+    for (const severity of ['failure', 'degraded', 'warning'])
+      expect(checksOf(whole, severity)).toEqual(checksOf(live, severity))
+
+    for (const [target, path] of [
+      ['>', 'stream'],
+      ['-A --output-directory', format],
+    ]) {
+      const partial = await from(`kubectl cluster-info dump -o ${format} ${target} ${path}`, path)
+      const lacks = partial.findings.find(({ check }) => check === 'access').evidence.join()
+      expect(checksOf(partial, 'failure')).toContain('etcd-quorum')
+      expect(lacks).not.toContain('part of')
+      expect(lacks.includes('other namespaces')).toBe(path === 'stream')
+    }
+  }
 })

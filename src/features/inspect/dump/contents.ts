@@ -13,13 +13,15 @@ export interface Dump {
   /** The newest timestamp, which stands for the time of the dump. */
   atMs: number
   bytes: number
+  /** The nodes that run its pods. */
+  podNodes: Set<string>
   /** The UID of the `kubernetes` Service. */
   clusterId?: string | undefined
 }
 
 interface Resource {
   /** Compressed, by `NAMESPACE/NAME`. */
-  objects: Map<string, string>
+  objects: Map<string, Uint8Array>
   /** The namespaces that were dumped, and whether as a list. Cluster-scoped objects are in ''. */
   namespaces: Map<string, boolean>
 }
@@ -42,10 +44,16 @@ const groups = new Map([
 
 export const dumpCommand = `kubectl get ${[...groups.keys()].join()} -A -o json --show-managed-fields > dump.json`
 
-export const emptyDump = (): Dump => ({ resources: new Map(), damage: new Map(), atMs: 0, bytes: 0 })
+export const emptyDump = (): Dump => ({
+  resources: new Map(),
+  damage: new Map(),
+  atMs: 0,
+  bytes: 0,
+  podNodes: new Set(),
+})
 
-export const unpack = <T>(packed: string): T =>
-  JSON.parse(inflateRawSync(Buffer.from(packed, 'latin1')).toString())
+export const unpack = <T>(packed: Uint8Array): T =>
+  JSON.parse(inflateRawSync(packed, { chunkSize: 4000 }).toString())
 
 const pluralOf = (kind: string): string =>
   kind
@@ -99,7 +107,7 @@ interface Entry {
   namespace: string
   name: string
   uid: string | undefined
-  packed: string
+  packed: Uint8Array
 }
 
 /** Undefined if the object is malformed. */
@@ -111,10 +119,12 @@ function entryOf(
   const metadata = (shapes[resource ?? ''] ?? anyObject).safeParse(object).data?.metadata
   if (!metadata) return undefined
   if (!object['data']) fieldsOf(object['metadata'])['managedFields'] = undefined
+  if (resource === 'pods' && fieldsOf(object['status'])['phase'] === 'Running')
+    dump.podNodes.add(structuredClone(String(fieldsOf(object['spec'])['nodeName'] ?? '')))
   const text = JSON.stringify(object)
   for (const [, time = ''] of text.matchAll(timestamps))
     dump.atMs = Math.max(dump.atMs, Date.parse(time) || 0)
-  const packed = deflateRawSync(text, { level: 1, chunkSize: 2048 }).toString('latin1')
+  const packed = new Uint8Array(deflateRawSync(text, { level: 1, chunkSize: 2048 }))
   dump.bytes += packed.length + bytesPerEntry
   if (dump.bytes > maxBytes)
     throw new InvalidInputError(

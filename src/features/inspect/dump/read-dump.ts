@@ -1,6 +1,7 @@
 import { createReadStream } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
+import { setFlagsFromString } from 'node:v8'
 import { InvalidInputError, isErrno, messageOf } from '../../../base/errors.ts'
 import { wideEncodingOf } from '../../../spec/input.ts'
 import { type Dump, dumpCommand, emptyDump, fileHandler } from './contents.ts'
@@ -14,6 +15,8 @@ const archiveStart = /^(1f8b|504b0304|fd377a58|28b52ffd|425a68)/
  * @throws InvalidInputError if it cannot be read, is too large, or has no Nodes
  */
 export async function readDump(path: string): Promise<Dump> {
+  // Parsing makes so much garbage that V8 would grow its young generation to 128 MB.
+  setFlagsFromString('--semi-space-growth-factor=1')
   const dump = emptyDump()
   const found = await stat(path).catch((error: unknown) => {
     const reason = isErrno(error, 'ENOENT') ? 'does not exist' : `cannot be read: ${messageOf(error)}`

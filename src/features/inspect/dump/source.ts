@@ -24,12 +24,12 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
   const isWhole = isComplete && dump.damage.size === 0
   /** The resources that were listed for the whole cluster. */
   const listed = new Set<string>()
-  const podNodes = new Set<string>()
+  const absentNodes = isWhole ? [] : nodeGaps(dump)
 
   function locate(path: string) {
     const [pathname = '', query] = path.split('?')
     const [, namespace, resource = '', name] = apiPath.exec(pathname) ?? []
-    const { objects = new Map<string, string>(), namespaces } = dump.resources.get(resource) ?? {}
+    const { objects = new Map<string, Uint8Array>(), namespaces } = dump.resources.get(resource) ?? {}
     const isListed = isWhole || namespaces?.has(allNamespaces) || namespaces?.get(namespace ?? '')
     return { resource, namespace, name, objects, namespaces, isListed, query: new URLSearchParams(query) }
   }
@@ -56,9 +56,13 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
         return ''
       }
       if (!isListed && !(namespace ? namespaces?.has(namespace) : namespaces)) throw new Error(missing)
+      // Pods on unknown Nodes would seem to be down.
+      if (resource === 'pods' && absentNodes.length > 0)
+        throw new Error('cannot be judged without their Nodes')
       if (!namespace) listed.add(resource)
       const matchExpressions = (query.get('labelSelector')?.split(',') ?? []).map((term) => {
         const [key = '', ...values] = term.split('=')
+        if (key.startsWith('!')) return { key: key.slice(1), operator: 'DoesNotExist' }
         if (key.startsWith('!')) return { key: key.slice(1), operator: 'DoesNotExist' }
         return { key, operator: values.length > 0 ? 'In' : 'Exists', values }
       })
@@ -66,9 +70,7 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
       for (const key of [...objects.keys()]
         .filter((one) => !namespace || one.startsWith(`${namespace}/`))
         .sort()) {
-        const object = unpack<KubeObject & Pod>(objects.get(key) ?? '')
-        if (resource === 'pods' && object.status?.phase === 'Running')
-          podNodes.add(object.spec?.nodeName ?? '')
+        const object = unpack<KubeObject>(objects.get(key) as Uint8Array)
         if (matches({ matchExpressions }, object)) onObject(object as T)
         // zlib frees its memory only between ticks.
         await new Promise((resume) => process.nextTick(resume))
@@ -85,10 +87,7 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
     exec: () => Promise.reject(new Error(missing)),
     resolve: async () => [],
     close() {},
-    gaps: () => [
-      ...damageGaps(dump),
-      ...(isWhole ? [] : [...nodeGaps(dump, podNodes), ...namespaceGaps(dump, listed)]),
-    ],
+    gaps: () => [...damageGaps(dump), ...(isWhole ? [] : [...absentNodes, ...namespaceGaps(dump, listed)])],
   }
   return source
 }
@@ -103,7 +102,7 @@ const gap = (what: string, reason: string, hidesLosses = true): Gap => ({
 const damageGaps = ({ damage }: Dump): Gap[] =>
   [...damage.values()].slice(0, 1).map((reason) => gap(`part of ${someOf([...damage.keys()])}`, reason))
 
-function nodeGaps({ resources }: Dump, podNodes: ReadonlySet<string>): Gap[] {
+function nodeGaps({ resources, podNodes }: Dump): Gap[] {
   const absent = [...podNodes].filter((name) => name && !resources.get('nodes')?.objects.has(`/${name}`))
   return absent.length > 0 ? [gap('some Nodes', `pods also run on ${someOf(absent)}`)] : []
 }
@@ -133,7 +132,6 @@ function namespaceGaps({ resources }: Dump, listed: ReadonlySet<string>): Gap[] 
 function versionOf({ resources }: Dump): string {
   const objects = <T>(resource: string, start: string) =>
     [...(resources.get(resource)?.objects ?? [])]
-      .values()
       .filter(([key]) => key.startsWith(start))
       .map(([, one]) => unpack<T>(one))
   const newest = (versions: Iterable<string | undefined>) =>

@@ -89,7 +89,7 @@ function reasons({ survives, findings, outages }: Loss): Markup[] {
         `${effect} ${some[0]?.application.name}${some.length > 1 ? ` and ${some.length - 1} more` : ''}`,
     ),
   ]
-  return (lines.length > 0 ? lines : [survives === 'yes' ? 'No outage found' : 'Unknown']).map(
+  return (lines.length > 0 ? lines : [survives === 'yes' ? 'No outage found' : 'Effect unknown']).map(
     (line) => html`<small class="reason">${line}</small>`,
   )
 }

@@ -1,0 +1,242 @@
+import { Resolver } from 'node:dns/promises'
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { Socket } from 'node:net'
+import { dirname, join } from 'node:path'
+import { gzipSync } from 'node:zlib'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { stringifyKubernetesYaml } from '../../src/base/kubernetes-yaml.ts'
+import { dumpCommand } from '../../src/features/inspect/dump/contents.ts'
+import { documentReader } from '../../src/features/inspect/dump/documents.ts'
+import { bundledNode, bundledPod } from '../../src/operations/support/objects.ts'
+import { clusterOf } from '../features/inspect/clusters.ts'
+import { type TestCli, testCli } from './support.ts'
+
+let cli: TestCli
+beforeEach(() => {
+  cli = testCli()
+})
+afterEach(() => {
+  vi.restoreAllMocks()
+  return cli.remove()
+})
+
+const at = '2021-06-01T10:00:00Z'
+const conditions = [{ type: 'Ready', status: 'True', lastHeartbeatTime: at }]
+const nodes = ['a', 'b', 'c'].map((zone) => ({
+  metadata: {
+    name: `w-${zone}`,
+    labels: { 'topology.kubernetes.io/zone': zone, 'kubernetes.io/hostname': `w-${zone}` },
+  },
+  status: {
+    allocatable: { cpu: '4', memory: '8Gi', pods: '110' },
+    conditions,
+    nodeInfo: { kubeletVersion: 'v1.21.1-eks-1' },
+  },
+}))
+const pod = (namespace: string, app: string, nodeName: string) => ({
+  metadata: {
+    namespace,
+    name: `${app}-${nodeName}`,
+    labels: { 'k8s-app': app },
+    annotations: { note: 'a "}]\\\n---\nkind: Secret\n- é' },
+    ownerReferences: [{ apiVersion: 'apps/v1', kind: 'ReplicaSet', name: app, controller: true }],
+  },
+  spec: { nodeName, containers: [{ name: 'main' }] },
+  status: { conditions, phase: 'Running' },
+})
+const dns = ['w-a', 'w-b'].map((node) => pod('kube-system', 'kube-dns', node))
+const web = pod('shop', 'web', 'w-c')
+const as = (kind: string, some: object[]) => some.map((one) => ({ apiVersion: 'v1', kind, ...one }))
+const all = [...as('Node', nodes), ...as('Pod', [...dns, web])]
+const list = (items: object[], kind = '') => ({ apiVersion: 'v1', items, kind: `${kind}List`, metadata: {} })
+const json = (value: unknown) => `${JSON.stringify(value, null, 4)}\n`
+const yaml = (value: unknown) => stringifyKubernetesYaml(value, { indentSeq: false })
+const marker = (word: string) => `==== ${word} logs for container main of pod kube-system/dns ====\n`
+const logs = `${marker('START')}${json(as('Node', [{ ...nodes[0], metadata: { name: 'logged' } }]))}---\n{"no newline${marker('END')}`
+const stream = (print: typeof json, separator = '') =>
+  [print(list(nodes, 'Node')), print(list(dns, 'Pod')) + logs, print(list([web], 'Pod')) + logs].join(
+    separator,
+  )
+
+type Files = string | Buffer | Record<string, string>
+
+function write(name: string, content: Files): void {
+  const path = join(cli.cwd, name)
+  mkdirSync(dirname(path), { recursive: true })
+  if (typeof content === 'string' || Buffer.isBuffer(content)) writeFileSync(path, content)
+  else for (const [file, text] of Object.entries(content)) write(join(name, file), text)
+}
+
+async function inspect(content: Files, ...words: string[]) {
+  write('dump', content)
+  const { code, out, err } = await cli.run(['inspect', '--from', 'dump', '-o', 'json', ...words], {
+    uid: 1000,
+  })
+  const report = JSON.parse(out || '{}')
+  const lacks = report.findings
+    ?.flatMap(({ check, evidence }) => (check === 'access' ? evidence : []))
+    .join('\n')
+  return { code, report, lacks, said: out + err }
+}
+
+test.each<[string, Files]>([
+  ['kubectl get -o json', json(list(all))],
+  ['kubectl get -o yaml', yaml(list(all))],
+  ['YAML with indented lists', stringifyKubernetesYaml(list(all))],
+  ['YAML documents', all.map(yaml).join('---\n')],
+  ['appended YAML', yaml(list(nodes, 'Node')) + yaml(list([...dns, web], 'Pod'))],
+  ['JSON lines', all.map((one) => JSON.stringify(one)).join('\n')],
+  ["PowerShell's UTF-16", Buffer.from(`\ufeff${yaml(list(all)).replaceAll('\n', '\r\n')}`, 'utf16le')],
+  ['a copy of a terminal', `$ kubectl get\nWarning: deprecated\n${yaml(list(all))}$ exit`],
+  ['cluster-info dump', stream(json)],
+  ['cluster-info dump -o yaml', stream(yaml, '---\n')],
+  [
+    'a bundle with other files',
+    {
+      'nodes.json': json(nodes),
+      'pods/kube-system.json': json(list(dns, 'Pod')),
+      'namespaces/shop/core/pods.yaml': `---\n${yaml(list([web], 'Pod'))}`,
+      'namespaces/shop/pods/web/web.yaml': yaml(as('Pod', [web])[0]),
+      'longhorn.yaml': yaml({ apiVersion: 'longhorn.io/v1', kind: 'Node', metadata: { name: 'w-a' } }),
+      'errors.json': '["forbidden"]',
+      'other.json': '{"broken',
+    },
+  ],
+])('reads %s, and judges it at its own time', async (_, content) => {
+  const { code, report } = await inspect(content, '--assume-complete')
+
+  expect(report).toMatchObject({
+    at,
+    survives: { worker: 'yes', master: 'provider', zone: 'yes' },
+    nodes: [{ runs: ['CoreDNS'] }, { runs: ['CoreDNS'] }, { runs: [] }],
+  })
+  expect(report.findings.filter(({ severity }) => severity !== 'note')).toEqual([])
+  expect(code).toBe(0)
+})
+
+test('missing kinds and namespaces are unknown', async () => {
+  const { code, report, lacks } = await inspect({
+    'nodes.json': json(list(nodes, 'Node')),
+    'kube-system/pods.json': json(list(dns, 'Pod')),
+    'default/pods.json': json(list([], 'Pod')),
+  })
+
+  expect([code, report.survives.worker]).toEqual([5, 'unknown'])
+  for (const part of ['webhooks', 'default and kube-system']) expect(lacks).toContain(part)
+})
+
+test('pods on a missing Node are not taken to be down', async () => {
+  const { code, lacks } = await inspect(json(list(all.slice(1))))
+
+  expect([code, lacks]).toEqual([5, expect.stringContaining('w-a')])
+})
+
+test('a list that spans namespaces has all of them', async () => {
+  expect((await inspect(json(list(all)))).lacks).not.toContain('other namespaces')
+})
+
+test("without EndpointSlices, a webhook's pods are found by its Service", async () => {
+  const service = { namespace: 'shop', name: 'web' }
+  const rules = [{ apiGroups: ['*'], resources: ['*'], operations: ['*'] }]
+  const webhooks = [{ name: 'policy', rules, clientConfig: { service } }]
+  const more = [
+    { kind: 'Service', metadata: service, spec: { selector: web.metadata.labels } },
+    { kind: 'ValidatingWebhookConfiguration', metadata: { name: 'policy' }, webhooks },
+  ]
+
+  const { report } = await inspect(json(list([...all, ...more])), '--assume-complete')
+
+  expect(report.findings[0]).toMatchObject({ check: 'webhook', nodes: ['w-c'] })
+})
+
+test.each([json, yaml])('a truncated dump neither passes nor fails (%#)', async (print) => {
+  const text = print(list(all))
+  const codes = new Set()
+
+  for (let length = 0; length < text.lastIndexOf('List'); length += 131)
+    codes.add((await inspect(text.slice(0, length), '--assume-complete')).code)
+
+  expect([...codes]).toEqual([2, 5])
+})
+
+test('a dump that ends in a log is partial', async () => {
+  expect((await inspect(stream(json).slice(0, -80), '--assume-complete')).lacks).toContain('truncated')
+})
+
+const kubernetes = (uid: string) =>
+  as('Service', [{ metadata: { namespace: 'default', name: 'kubernetes', uid } }])
+
+test.each<[string, Files, RegExp]>([
+  ['a table', 'NAME   STATUS\nw-a    Ready\n', /no Kubernetes Nodes/],
+  ['a kubeconfig', 'apiVersion: v1\nkind: Config\nusers: []\n', /no Kubernetes Nodes/],
+  ['binary data', Buffer.alloc(200_000, 0x81), /no Kubernetes Nodes/],
+  ['an archive', gzipSync(json(list(all))), /archive/],
+  ['a huge object', `metadata: ${'x'.repeat(5e6)}`, /too large/],
+  ['an invalid Node', json(as('Node', [{ metadata: { name: 7 } }])), /invalid Node/],
+  ['two clusters', json([...all, ...kubernetes('1'), ...kubernetes('2')]), /several clusters/],
+])('rejects %s', async (_, content, message) => {
+  expect(await inspect(content)).toMatchObject({ code: 2, said: expect.stringMatching(message) })
+})
+
+test('uses no network, DNS or kubeconfig, and follows no links', async () => {
+  const { objects } = clusterOf({ cluster: 'kubeadm', endpoint: 'api.shop.invalid' })
+  const maps = Object.entries(objects).flatMap(([path, one]) => {
+    const [, namespace, name] = /namespaces\/(.*)\/configmaps\/(.*)/.exec(path) ?? []
+    return name ? [{ ...one, kind: 'ConfigMap', metadata: { namespace, name } }] : []
+  })
+  const calls = [
+    vi.spyOn(Resolver.prototype, 'resolve4').mockResolvedValue([]),
+    vi.spyOn(Socket.prototype, 'connect').mockReturnThis(),
+  ]
+  write('.', { '.kube/config': '{broken', 'outside.json': json(all), 'dump/maps.json': json(maps) })
+  symlinkSync(cli.cwd, join(cli.cwd, 'dump/link'))
+
+  const { report, said } = await inspect({
+    'all.json': json(objects['/api/v1/nodes']) + json(objects['/api/v1/pods']),
+  })
+
+  expect(said).toContain('api.shop.invalid')
+  expect(report.nodes).toHaveLength(5)
+  for (const call of calls) expect(call).not.toHaveBeenCalled()
+})
+
+test('a long line of JSON may be split anywhere', () => {
+  const items = Array.from({ length: 20 }, () => ({ text: '\\"}'.repeat(3_000) }))
+  const text = JSON.stringify(list(items))
+
+  for (let size = 66_000; size < 66_006; size++) {
+    const found: unknown[] = []
+    const reader = documentReader({
+      wants: () => true,
+      item: (one) => found.push(one),
+      end() {},
+      fail: expect.fail,
+    })
+    for (let from = 0; from < text.length; from += size) reader.push(text.slice(from, from + size))
+    reader.end()
+
+    expect(found).toEqual(items)
+  }
+})
+
+test('the documented command dumps everything that an inspection reads', () => {
+  expect(readFileSync(join(import.meta.dirname, '../../docs/inspect.md'), 'utf8')).toContain(dumpCommand)
+})
+
+test.each([
+  ['kubeadm', undefined, 'unknown', 5],
+  ['holdfast-seats', undefined, 'unknown', 5],
+  ['kubeadm', 'master-1:a worker-1:a worker-2:b', 'no', 3],
+] as const)("reads Holdfast's own bundle, which has no flags (%#)", async (cluster, nodes, master, code) => {
+  const { objects } = clusterOf({ cluster, nodes })
+  const pods = json((objects['/api/v1/pods'] as never[]).map(bundledPod))
+
+  const result = await inspect({
+    'kubernetes/nodes.json': json((objects['/api/v1/nodes'] as never[]).map(bundledNode)),
+    'kubernetes/system-pods.json': pods,
+  })
+
+  expect(pods).not.toContain('--')
+  expect(result.report.findings.filter(({ severity }) => severity === 'warning')).toEqual([])
+  expect(result).toMatchObject({ code, report: { survives: { master } } })
+})
