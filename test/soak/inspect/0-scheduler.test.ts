@@ -26,6 +26,7 @@ const seeds = Array.from({ length: lastSeed - firstSeed + 1 }, (_, index) => fir
 const core = '/api/v1/namespaces/default'
 const budgets = '/apis/policy/v1/namespaces/default/poddisruptionbudgets'
 const cli = testCli()
+const binaries = () => folderOf(kubernetesRecipe(componentVersions(kubernetes.defaultVersion)))
 const checked: Record<string, number> = {}
 let bare: Awaited<ReturnType<typeof startApi>>
 let scheduler: ReturnType<typeof execa>
@@ -37,7 +38,7 @@ beforeAll(async () => {
   const flags = ['--disable-admission-plugins=ServiceAccount,TaintNodesByCondition']
   bare = await startApi(cli.cwd, await ensureClusterPki(openMemoryStore(), 'try'), flags)
   scheduler = execa(
-    join(await folderOf(kubernetesRecipe(componentVersions(kubernetes.defaultVersion))), 'kube-scheduler'),
+    join(await binaries(), 'kube-scheduler'),
     [`--kubeconfig=${bare.kubeconfig}`, '--secure-port=0', '--leader-elect=false', '--kube-api-qps=1000'],
     { reject: false, stdio: 'ignore', killSignal: 'SIGKILL' },
   )
@@ -180,4 +181,37 @@ test.each(seeds)('seed %i', async (seed) => {
 test.runIf(seeds.length >= 20)('most predictions are definite', () => {
   expect(checked.no).toBeGreaterThan(10)
   expect(checked.yes).toBeGreaterThan(checked['unknown, back'] ?? 0)
+})
+
+test('the apiserver accepts a pasted fix', async () => {
+  const [node] = randomNodes(randomFrom(1))
+  const labels = { app: 'web' }
+  const spec = { containers: [{ name: 'main', image: 'none' }], nodeName: 'single' }
+  const deployments = '/apis/apps/v1/namespaces/default/deployments'
+  for (const name of ['single', 'spare'])
+    await bare.api.create('/api/v1/nodes', { ...node, metadata: { name } })
+  await bare.api.create(deployments, {
+    metadata: { name: 'web' },
+    spec: { selector: { matchLabels: labels }, template: { metadata: { labels }, spec } },
+  })
+  await bare.api.create(budgets, {
+    metadata: { name: 'web' },
+    spec: { maxUnavailable: 0, selector: { matchLabels: labels } },
+  })
+  for (const nodeName of ['single', 'spare']) {
+    const pod = await createPod({
+      name: 'web-x',
+      labels: { ...labels, 'pod-template-hash': 'x' },
+      spec: { ...spec, nodeName },
+    } as never)
+    await bare.api.patch(`${pathOf(pod as Pod)}/status`, { status: { conditions: node.status.conditions } })
+  }
+
+  const { commands } = (await inspect()).applications.atRisk.find(({ name }) => name === 'default/web')
+  const env = { PATH: await binaries(), HOME: cli.cwd, KUBECONFIG: bare.kubeconfig }
+  await execa('/bin/sh', ['-ec', commands.join('\n')], { env, extendEnv: false })
+
+  expect(await bare.api.tryGet(`${deployments}/web`)).toHaveProperty('spec.replicas', 4)
+  expect(await bare.api.tryGet(`${deployments}/web`)).not.toHaveProperty('spec.template.spec.nodeName')
+  expect(await bare.api.tryGet(`${budgets}/web`)).toHaveProperty('spec.minAvailable', 2)
 })
