@@ -92,8 +92,10 @@ export function reportedRoutes(known: InspectionContext): (host: string, node: s
         : unknown(`nginx on ${first.node} does not forward to every master`)
     if (first?.kind !== 'vip') return undefined
     if (serving.some((node) => layout.isUp(node) && !reports.has(node))) return unreported
+    // keepalived claims the VIP only while HAProxy reaches the local apiserver.
+    const able = carriers.filter(({ node }) => reports.get(node)?.backends?.includes(ownApiserver))
     return through(
-      serving.filter((node) => carriers.some((one) => one.node === node)),
+      serving.filter((node) => able.some((one) => one.node === node)),
       'keepalived serves the VIP there',
     )
   }

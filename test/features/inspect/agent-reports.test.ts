@@ -124,6 +124,13 @@ test.each([
   ['a spare', ofHosts(undefined, 'worker-2'), 'yyy yy'],
   ['a VIP', vip, 'yyy yy'],
   ['keepalived on one master', changed(changed(vip, 'master-2', noGateway), 'master-3', noGateway), 'nyy yy'],
+  [
+    'masters whose keepalived check fails',
+    changed(changed(vip, 'master-2', { backends: undefined }), 'master-3', {
+      backends: ['10.0.0.1', '10.0.0.2'],
+    }),
+    'nyy yy',
+  ],
   ['nginx', ofHosts({ kind: 'nginx', host: 'worker-2' }), 'yyy yn'],
   ['an external load balancer', external, 'uuu uu'],
   ['a stale worker', worker({ at: ago(16) }), 'uuu uu'],
