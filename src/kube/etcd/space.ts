@@ -89,7 +89,6 @@ export async function freeSpace(
       ? 'writes are rejected, and etcd.autoDefrag is false. Run `holdfast etcd defrag`'
       : undefined
   const { members } = await leader.client.memberList()
-  const follower = answering.find(({ leads }) => !leads)
   const due = toDefragment(answering, { members: members.length, isFull })
   last.failures ??= {}
   const { failures } = last
@@ -105,7 +104,10 @@ export async function freeSpace(
   const obstacle = obstacles.find(Boolean)
   // One full member would raise the alarm again, so blocking the others gains nothing.
   if (isFull && obstacle) return `writes are rejected: ${obstacle}`
-  for (const { client, leads, memberId, sizeBytes } of due.filter((_, at) => !obstacles[at])) {
+  // A member with a full or failing disk must not become the leader.
+  const follower = answering.find((one) => !one.leads && !obstacles[due.indexOf(one)])
+  const ready = due.filter(({ leads }, at) => !obstacles[at] && (isFull || !leads || follower))
+  for (const { client, leads, memberId, sizeBytes } of ready) {
     if (!isFull && (await reachableAmong(clients)).length < members.length) return undefined
     // Defragmenting the leader would block writes. If leadership has already moved, this throws; the next call resumes.
     if (!isFull && leads && follower) await client.moveLeader(follower.memberId)

@@ -2,7 +2,10 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { freeSpace } from '../../../src/kube/etcd/space.ts'
 
 /** Runs once a minute on three fragmented members, of which `b` fails. @returns the minutes of each one's attempts */
-async function attemptsWithin(minutes: number, { isFull = false, lowDisk = 'none', autoDefrag = true } = {}) {
+async function attemptsWithin(
+  minutes: number,
+  { isFull = false, lowDisk = 'none', autoDefrag = true, newLeaders = [] as string[] } = {},
+) {
   vi.useFakeTimers({ toFake: ['performance'] })
   onTestFinished(() => void vi.useRealTimers())
   const attempts = { a: [], b: [], c: [] }
@@ -14,7 +17,7 @@ async function attemptsWithin(minutes: number, { isFull = false, lowDisk = 'none
       memberList: async () => ({ members: Object.keys(attempts) }),
       get: async (key: string) => (key.endsWith(`/${lowDisk}`) ? { value: lowDisk } : undefined),
       async compact() {},
-      async moveLeader() {},
+      moveLeader: async (to: string) => void newLeaders.push(to),
       async defragment() {
         own.push(performance.now() / 60_000)
         if (memberId === 'b') throw new Error('input/output error')
@@ -40,6 +43,18 @@ test('a full etcd is retried sooner', async () => {
 
 test('a member without disk space is skipped', async () => {
   expect(await attemptsWithin(5, { lowDisk: 'b' })).toEqual({ a: [0], b: [], c: [0] })
+})
+
+test.each([
+  ['none', ['c']],
+  ['b', ['c']],
+  ['c', []],
+])('leadership never moves to a member that was skipped (low disk: %s)', async (lowDisk, expected) => {
+  const newLeaders: string[] = []
+
+  const { a } = await attemptsWithin(5, { lowDisk, newLeaders })
+
+  expect([newLeaders, a.length]).toEqual([expected, expected.length])
 })
 
 test('nothing is defragmented once it is turned off', async () => {
