@@ -179,3 +179,18 @@ test('without the API, errors come from the masters, except for recovered and st
   expect(ok).toBe(true)
   expect(reason).toMatch(/^kubelet on a .*swap is on; etcd on a .*-nope; kube-apiserver on a [^;]*leases$/)
 })
+
+test('no log line is shown if the secrets to redact cannot be read', async () => {
+  const denied = () => Promise.reject(new Error('access denied'))
+  const run = async () => ({ stdout: '0\n==> kubelet failed\ncannot parse sesame' })
+
+  const [{ reason }] = await checkSystemComponents(
+    { store: { get: denied, list: denied } } as never,
+    { name: 'try', declaration: declare(), cloud: { host: async () => ({ run }) } } as never,
+    [failed('api')],
+    { machines: [{ id: 'a', role: 'master', state: 'running' }] } as never,
+  )
+
+  expect(reason).toContain('kubelet on a')
+  expect(reason).not.toContain('sesame')
+})

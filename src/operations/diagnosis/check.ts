@@ -43,7 +43,8 @@ export async function checkSystemComponents(
   const check = { name: 'system-components', title: 'System components are healthy' }
   // On existing hosts, a failed worker is only a warning.
   const failed = results.filter(({ name, ok, note }) => !ok || (name === 'workers-ready' && note))
-  const redact = redactor(await knownSecrets(operation, cluster).catch(() => []))
+  const secrets = await knownSecrets(operation, cluster).catch(() => undefined)
+  const redact = redactor(secrets ?? [])
   const namespaces = chartsOf(cluster.declaration).flatMap(({ preset, namespace }) =>
     preset ? namespace : [],
   )
@@ -55,7 +56,9 @@ export async function checkSystemComponents(
           messageOf,
         ),
   ])
-  const errors = [...onMachines, ...(typeof ofPods === 'string' ? [] : ofPods)]
+  const errors = [...onMachines, ...(typeof ofPods === 'string' ? [] : ofPods)].map((one) =>
+    secrets ? one : { ...one, error: 'its error is hidden, because the secrets to redact cannot be read' },
+  )
   if (errors.length > 0) return [{ ...check, ...warned(describeErrors(errors)) }]
   if (typeof ofPods !== 'string') return [{ ...check, ...passed('none reports a failure') }]
   return failed.length > 0 ? [] : [{ ...check, ...warned(`cannot list their pods: ${printable(ofPods)}`) }]
