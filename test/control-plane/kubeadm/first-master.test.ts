@@ -98,6 +98,7 @@ test('a conversion lists what only the first master has', async () => {
       owned('ReplicaSet', 'webhook', 'aa'),
       owned('ReplicaSet', 'web', 'ab'),
       owned('Node', 'a', 'a'),
+      owned('Namespace', 'holdfast-trial', 'a'),
       owned('Job', 'once', 'a'),
     ].flat(),
     persistentvolumes: [

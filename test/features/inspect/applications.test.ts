@@ -98,6 +98,7 @@ test.each<[string, string, string, Objects]>([
   ['the other replica on a dead node', 'yes', 'yes', [pods('web', 'a1 c1'), node('c1', 'Unknown')]],
   ['a budget', 'yes', 'yes', [pods('web', 'a1 b1'), budget]],
   ['a bare pod', 'no', 'no', [web({}, '')]],
+  ['a smoke test pod', '', '', [web({}, 'Namespace')]],
   ['a Job', '', '', [web({}, 'Job')]],
   ['a StatefulSet', 'after-fencing', 'after-fencing', [web({}, 'StatefulSet')]],
   ['an operator', 'unknown', 'unknown', [web({}, 'Cluster')]],

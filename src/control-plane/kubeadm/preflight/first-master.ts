@@ -66,7 +66,8 @@ async function workloadsOnlyOn(api: Reader, node: string): Promise<string[]> {
   await api.each<Pod>('/api/v1/pods', (pod) => {
     const { labels, ownerReferences: [owner] = [] } = pod.metadata ?? {}
     const isIgnored =
-      ['Node', 'DaemonSet', 'Job'].includes(owner?.kind ?? '') || labels?.['k8s-app'] === 'kube-dns'
+      ['Node', 'DaemonSet', 'Job', 'Namespace'].includes(owner?.kind ?? '') ||
+      labels?.['k8s-app'] === 'kube-dns'
     if (isIgnored || hasEnded(pod) || !pod.spec?.nodeName) return
     const names = pod.spec.nodeName === node ? here : elsewhere
     names.add(workloadName(pod))

@@ -73,7 +73,9 @@ export function workloadsOf(snapshot: Snapshot, { callees }: Facts): Workload[] 
   const backends = markExposed(snapshot, select, [...all.values()])
   const reported = new Set(callees.flatMap(({ service = '' }) => backends.get(service) ?? []))
   return [...all.values()].filter((one) => {
-    if (['Job', 'Node', 'Workflow', 'TaskRun'].includes(one.kind) || one.pods.some(isDns)) return false
+    // A smoke test pod is owned by its namespace.
+    if (['Job', 'Namespace', 'Node', 'Workflow', 'TaskRun'].includes(one.kind) || one.pods.some(isDns))
+      return false
     if (one.pods.length === 0) return lacksPods(one.controller)
     return one.exposedBy.length > 0 || (one.kind !== 'DaemonSet' && !reported.has(one))
   })
