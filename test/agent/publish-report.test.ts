@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest'
-import { reportPublisher } from '../../src/agent/node/publish-report.ts'
+import { observeVoters, reportPublisher } from '../../src/agent/node/publish-report.ts'
 import { isFresh, type Observations, reportFormat } from '../../src/kube/api/node-report.ts'
 
 afterEach(() => void vi.useRealTimers())
@@ -37,3 +37,7 @@ test.each([
     expect(Object.keys(last())).toEqual(['at'])
   },
 )
+
+test('a host without an etcd member or client certificate omits only the voters', async () => {
+  expect(await observeVoters('')).toBeUndefined()
+})

@@ -1,17 +1,16 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import { timestamp } from '../../base/time-limit.ts'
-import { fromKubeconfig } from '../../kube/api/api.ts'
 import {
   type Observations,
   renewAfterMs,
   reportAnnotation,
   reportFormat,
 } from '../../kube/api/node-report.ts'
-import { etcdClient } from '../../kube/etcd/client.ts'
 import { nodePath } from '../../kube/kubeadm/nodes.ts'
-import { readEtcdClientPki } from '../etcd/client-pki.ts'
+import { withEtcd } from '../metrics/own-metrics.ts'
 import { print } from '../program.ts'
+import { ownApi } from './own-api.ts'
 
 const pausesMs = { min: 2_000, max: 30_000 }
 
@@ -20,15 +19,10 @@ interface Reporter {
   observe(): Promise<Observations>
 }
 
-/**
- * Uses a new client each time, because kubelet rotates its certificate without changing its kubeconfig.
- * @param text null removes the report
- */
+/** @param text null removes the report */
 export async function writeReport(kubeconfig: string, node: string, text: string | null): Promise<void> {
-  const api = await fromKubeconfig(kubeconfig, { timeoutMs: 10_000 })
-  await api
-    .patch(nodePath(node), { metadata: { annotations: { [reportAnnotation]: text } } })
-    .finally(() => api.close())
+  const api = await ownApi(kubeconfig)()
+  await api.patch(nodePath(node), { metadata: { annotations: { [reportAnnotation]: text } } })
 }
 
 /**
@@ -66,15 +60,9 @@ export async function publishReport(reporter: Reporter): Promise<never> {
 }
 
 /** Undefined unless the member at this URL is a voter that reaches a quorum. */
-export async function observeVoters(url: string): Promise<Observations['etcd']> {
-  const client = etcdClient({ endpoints: [url], ...(await readEtcdClientPki()) })
-  try {
+export const observeVoters = (url: string): Promise<Observations['etcd']> =>
+  withEtcd(url, async (client) => {
     const { members } = await client.memberList()
     const voters = members.filter(({ isLearner }) => !isLearner).map(({ id }) => id)
     return { member: (await client.status()).memberId, voters: voters.sort() }
-  } catch {
-    return undefined
-  } finally {
-    client.close()
-  }
-}
+  }).catch(() => undefined)
