@@ -240,3 +240,42 @@ test.each([
   expect(result.report.findings.filter(({ severity }) => severity === 'warning')).toEqual([])
   expect(result).toMatchObject({ code, report: { survives: { master } } })
 })
+
+test("Holdfast's bundle keeps no field that may hold a secret", () => {
+  const secret = 'hunter2'
+  const metadata = { name: 'one', annotations: { secret }, managedFields: [{ secret }] }
+  const containers = [{ command: [secret], args: [secret], env: [{ secret }], livenessProbe: { secret } }]
+  const spec = { containers, initContainers: containers, volumes: [{ secret }] }
+
+  expect(json([bundledPod({ metadata, spec } as never), bundledNode({ metadata } as never)])).not.toContain(
+    secret,
+  )
+})
+
+test.each([
+  ['nothing', 'yes'],
+  ['openshift-dns', 'unknown'],
+])('a must-gather that lacks %s gives %s, but never covers all applications', async (omitted, master) => {
+  const { objects } = clusterOf({ cluster: 'openshift', dns: [] })
+  const pods = Map.groupBy(objects['/api/v1/pods'] as (typeof web)[], ({ metadata }) => metadata.namespace)
+  pods.delete(omitted)
+  const kinds = ['APIService', 'MutatingWebhookConfiguration', 'ValidatingWebhookConfiguration']
+
+  const { report } = await inspect({
+    'nodes.json': json(objects['/api/v1/nodes']),
+    'cluster.json': json(kinds.map((kind) => ({ kind, metadata: { name: 'one' } }))),
+    ...Object.fromEntries([...pods].map(([name, some]) => [`${name}/pods.yaml`, yaml(list(some, 'Pod'))])),
+  })
+
+  expect(report.survives.master).toBe(master)
+  expect(report.applications.unseen).toContain('pods')
+})
+
+test("a vcluster's control plane is not run by the provider of its host's nodes", async () => {
+  const annotations = { 'vcluster.loft.sh/managed-labels': '' }
+  const synced = nodes.map((node) => ({ ...node, metadata: { ...node.metadata, annotations } }))
+
+  const { report } = await inspect(json([...synced, ...dns]), '--assume-complete')
+
+  expect(report).toMatchObject({ distribution: 'vcluster', survives: { master: 'unknown' } })
+})

@@ -22,12 +22,12 @@ const general: Advice = {
   checkControlPlane:
     "Check that the control plane, its datastore and the kubelets' endpoint survive the loss of any machine or zone.",
   checkCertificates: "Check the others with your installer's tools, or with `openssl x509 -enddate`.",
-  renewCertificates: 'Renew it on each master, and restart the control plane.',
+  renewCertificates: 'On one master at a time, renew it and restart the control plane.',
 }
 
 const certificates = (check: string, renew: string): Partial<Advice> => ({
   checkCertificates: `Check the others with \`${check}\`.`,
-  renewCertificates: `On each master, ${renew}.`,
+  renewCertificates: `On one master at a time, ${renew}.`,
 })
 
 const kubeadm = certificates(
@@ -57,9 +57,12 @@ const byDistribution: Record<string, Partial<Advice>> = {
   kind: development,
   minikube: development,
   'Docker Desktop': development,
-  k3s: { ...certificates('k3s certificate check', 'run `k3s certificate rotate`'), addMasters: joinServers },
+  k3s: {
+    ...certificates('k3s certificate check', 'stop k3s, run `k3s certificate rotate` and start it again'),
+    addMasters: joinServers,
+  },
   RKE2: {
-    ...certificates('rke2 certificate check', 'run `rke2 certificate rotate`'),
+    ...certificates('rke2 certificate check', 'stop RKE2, run `rke2 certificate rotate` and start it again'),
     addMasters: joinServers,
   },
   kops: certificates('kops get keypairs', 'replace it with `kops rolling-update cluster --force`'),
@@ -73,7 +76,9 @@ const byDistribution: Record<string, Partial<Advice>> = {
     checkControlPlane:
       'Check that three controllers run in different zones (`k0s etcd member-list`), and that workers reach them through a load balancer.',
   },
+  MicroK8s: { listMembers: 'microk8s status' },
   vcluster: {
+    addWorkers: 'A vcluster may show only the nodes that run its pods. Inspect the host cluster.',
     checkControlPlane:
       "Inspect the host cluster, and check there that this cluster's control plane and datastore have replicas in several zones.",
   },
@@ -102,7 +107,7 @@ export const adviceFor = (facts: Facts, layout: Layout): Advice => ({
   ...(layout.isManaged ? managed : byDistribution[installerOf(facts, layout) ?? '']),
   ...(sqliteNode(facts, layout) && {
     addMasters:
-      'Restart k3s with `--cluster-init`, which moves the data to etcd. Then join two more servers, in other zones.',
+      'Back up /var/lib/rancher/k3s/server, and restart k3s with `--cluster-init`, which moves the data to etcd. Then join two more servers, in other zones.',
   }),
 })
 

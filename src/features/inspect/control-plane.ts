@@ -6,13 +6,13 @@ import type { Layout } from './layout.ts'
 
 type Component = (typeof controlPlaneComponents)[number]
 
-/** Where a component is installed, and whether it is healthy there. k3s embeds them all in its server process. */
+/** Where a component is installed, and whether it is healthy there. k3s and MicroK8s run them all in one process. */
 export function instancesOf(
   component: Component,
   { nodes }: Facts,
   layout: Layout,
 ): { node: string; works: boolean }[] {
-  if (layout.distribution !== 'k3s')
+  if (!['k3s', 'MicroK8s'].includes(layout.distribution ?? ''))
     return layout
       .podsOf(component)
       .map(({ node, isReady }) => ({ node, works: isReady && layout.isUp(node) }))

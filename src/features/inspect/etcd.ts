@@ -86,8 +86,8 @@ export function etcdDependencies(facts: Facts, layout: Layout): Dependency[] {
   const broken = voters.filter(({ works }) => !works).map(({ name }) => name)
   // Removing a member that only looks unhealthy can cost the quorum.
   const repair = facts.members
-    ? 'Repair the unhealthy members, or remove them with `etcdctl member remove`.'
-    : `Check those nodes and their etcd logs, and repair them. \`${adviceFor(facts, layout).listMembers}\` shows etcd's own view.`
+    ? 'Repair the unhealthy members. If one is gone for good, take a snapshot and run `etcdctl member remove`.'
+    : `Check those nodes and their etcd logs, and repair them. \`${adviceFor(facts, layout).listMembers}\` lists the members.`
   const quorum: Dependency = {
     check: 'etcd-quorum',
     title: quorumTitle(voters, facts),
@@ -152,7 +152,7 @@ function unseenMembers(
       ? 'Cannot determine from Kubernetes where etcd runs'
       : `Cannot list the etcd members ${access}`,
     evidence: [evidence],
-    remedy: `Check with \`${command}\` that every member is healthy, and that no machine or zone has half of them.`,
+    remedy: `List the members with \`${command}\`. Check that each one is running, and that no machine or zone has half of them.`,
   }
 }
 
@@ -193,7 +193,7 @@ export function etcdFindings(facts: Facts, layout: Layout): Finding[] {
     check: 'etcd-even',
     title: `etcd has ${voters.length} members, which tolerate no more failures than ${voters.length - 1}`,
     evidence: [`From ${source}: ${someOf(voters.map(({ name }) => name))}`],
-    remedy: facts.members ? 'Add or remove a member.' : 'Run three or five members.',
+    remedy: 'Run three or five members.',
     ...(voters.length === 2 &&
       voters.some(({ node }) => node && layout.isMaster(node)) && { partOf: 'etcd-quorum' }),
   })

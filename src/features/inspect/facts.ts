@@ -141,6 +141,8 @@ export interface Gap {
   isForbidden: boolean
   /** Without this data, no loss can be shown to be survivable. */
   hidesLosses: boolean
+  /** The list of pods may be incomplete, even if it could be read. */
+  lacksPods?: boolean
 }
 
 /** The last value of a flag. */

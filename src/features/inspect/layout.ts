@@ -27,9 +27,9 @@ export interface Layout {
 /**
  * k3s and RKE2 agents embed a load balancer that tracks the `kubernetes` Service (pkg/agent/proxy in k3s). kops points
  * api.internal.CLUSTER at all masters. Holdfast's clouds and OpenShift have a load balancer. A vcluster's kubelets
- * belong to its host cluster.
+ * belong to its host cluster. MicroK8s workers run apiserver-proxy.
  */
-const routing = ['k3s', 'RKE2', 'kops', 'Holdfast', 'OpenShift', 'vcluster']
+const routing = ['k3s', 'RKE2', 'kops', 'Holdfast', 'OpenShift', 'vcluster', 'MicroK8s']
 
 /** These label every node that runs the control plane. */
 const labelling = ['k0s', 'k3s', 'RKE2', 'Talos', 'OpenShift']
@@ -48,9 +48,9 @@ export function layoutOf({
   const ready = new Set(nodes.filter(({ isReady }) => isReady).map(({ name }) => name))
   const up = new Set(nodes.filter(({ isUp }) => isUp).map(({ name }) => name))
   const owners = ownersOf(nodes, staticPods)
-  // EKS Anywhere and Google Distributed Cloud use the same version suffixes, but run their own masters.
-  const provider = masters.size === 0 ? providerOf(version, nodes) : undefined
   const maker = nodes.find((node) => node.maker && !(node.maker in providerLabels))?.maker
+  // EKS Anywhere and Google Distributed Cloud use the same version suffixes, but run their own masters.
+  const provider = masters.size === 0 && maker !== 'vcluster' ? providerOf(version, nodes) : undefined
   const distribution = provider ?? maker ?? (pods.has('balancer') ? 'Kubespray' : undefined)
   const isLabelled = masters.size > 0 || labelling.includes(distribution ?? '')
   return {

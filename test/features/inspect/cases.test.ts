@@ -160,3 +160,17 @@ test('whatever is forbidden, a loss that breaks the cluster is never called harm
     { numRuns: 150 },
   )
 })
+
+test.each([[[]], [['control-plane', 'etcd']]])('one MicroK8s master is a NO, assuming %j', async (assume) => {
+  const nodes = 'master-1:a worker-1:b worker-2:c'
+
+  const report = await inspect({
+    cluster: 'hidden',
+    nodes,
+    labels: { 'microk8s.io/cluster': 'true' },
+    assume,
+  })
+
+  expect(report.survives.master).toBe('no')
+  expect(JSON.stringify(report)).not.toContain('etcdctl member')
+})

@@ -63,7 +63,6 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
       const matchExpressions = (query.get('labelSelector')?.split(',') ?? []).map((term) => {
         const [key = '', ...values] = term.split('=')
         if (key.startsWith('!')) return { key: key.slice(1), operator: 'DoesNotExist' }
-        if (key.startsWith('!')) return { key: key.slice(1), operator: 'DoesNotExist' }
         return { key, operator: values.length > 0 ? 'In' : 'Exists', values }
       })
       // The API sorts its lists, too.
@@ -92,11 +91,12 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
   return source
 }
 
-const gap = (what: string, reason: string, hidesLosses = true): Gap => ({
+const gap = (what: string, reason: string, lacksPods = true): Gap => ({
   what,
   reason,
   isForbidden: false,
-  hidesLosses,
+  hidesLosses: lacksPods,
+  lacksPods,
 })
 
 const damageGaps = ({ damage }: Dump): Gap[] =>
@@ -124,7 +124,10 @@ function namespaceGaps({ resources }: Dump, listed: ReadonlySet<string>): Gap[] 
     const where = knowsAll
       ? `none from ${someOf(absent)}`
       : `only those of ${someOf(known.filter((one) => dumped.has(one)))}`
-    return [gap(`the ${resource} of other namespaces`, `it has ${where}`, resource === 'pods')]
+    // A must-gather omits the users' namespaces, but has all that OpenShift's control plane needs.
+    const isMustGather = ['etcd', 'kube-apiserver', 'dns'].every((name) => dumped.has(`openshift-${name}`))
+    const found = gap(`the ${resource} of other namespaces`, `it has ${where}`, resource === 'pods')
+    return [isMustGather ? { ...found, hidesLosses: false } : found]
   })
 }
 
