@@ -352,8 +352,8 @@ type Inspection = {
     survives: Survives
   }[]
   zones: { name: string; survives: Survives }[]
-  // Absent with --no-applications. unseen: the resources that could not be read
-  applications?: { total: number; atRisk: InspectedApplication[]; unseen: string[] }
+  // Absent with --no-applications. unseen: unreadable resources. skipped: the platform's namespaces
+  applications?: { total: number; atRisk: InspectedApplication[]; unseen: string[]; skipped?: string[] }
 }
 type Survives = 'yes' | 'no' | 'unknown'
 

@@ -32,7 +32,10 @@ function sectionOf({ accepted, down, outages }: Application) {
     : 'listed'
 }
 
-export function applicationLines({ atRisk, unseen }: Applications, { dim, red, yellow }: Colours): string[] {
+export function applicationLines(
+  { atRisk, unseen, skipped }: Applications,
+  { dim, red, yellow }: Colours,
+): string[] {
   const { accepted, withAllWorkers, listed = [] } = Object.groupBy(atRisk, sectionOf)
   const names = (some: readonly Application[]) => printable(someOf(some.map(({ name }) => name)))
   const lines = listed
@@ -50,6 +53,10 @@ export function applicationLines({ atRisk, unseen }: Applications, { dim, red, y
   if (withAllWorkers)
     lines.push(`${dim(marks.note)} One loss takes all workers, and with them ${names(withAllWorkers)}`)
   if (accepted) lines.push(`${dim(marks.note)} Accepted risks: ${names(accepted)}`)
+  if (skipped)
+    lines.push(
+      `${dim(marks.note)} Skipped the platform's workloads in ${printable(someOf(skipped))}; use --namespace to check them`,
+    )
   if (unseen.length > 0)
     lines.push(
       `${yellow(marks.unknown)} The applications report is partial: cannot see all ${andList(unseen)}`,

@@ -51,11 +51,12 @@ function applicationsBox(applications: Applications | undefined): Markup {
 
 function coverageOf(applications: Applications | undefined): string {
   if (!applications) return 'Applications were not checked.'
-  const { total, atRisk, unseen } = applications
+  const { total, atRisk, unseen, skipped } = applications
   const accepted = atRisk.filter((one) => one.accepted).length
   return [
     `${total} checked, ${atRisk.length - accepted} at risk.`,
     ...(accepted > 0 ? [`Accepted risks: ${accepted}.`] : []),
+    ...(skipped ? ["The platform's own workloads were skipped."] : []),
     ...(unseen.length > 0 ? [`Could not see all ${andList(unseen)}.`] : []),
   ].join(' ')
 }

@@ -20,10 +20,10 @@ export function inspectorRole({ exec }: { exec: boolean }): object {
         ['mutatingwebhookconfigurations', 'validatingwebhookconfigurations'],
         'list',
       ),
-      rule('', ['namespaces', 'persistentvolumes', 'services'], 'list'),
+      rule('', ['namespaces', 'persistentvolumes', 'resourcequotas', 'services'], 'list'),
       rule('apps', ['daemonsets', 'deployments', 'replicasets', 'statefulsets'], 'list'),
       rule('networking.k8s.io', ['ingresses'], 'list'),
-      rule('storage.k8s.io', ['csidrivers'], 'list'),
+      rule('storage.k8s.io', ['csidrivers', 'csinodes'], 'list'),
       { nonResourceURLs: ['/metrics', '/version'], verbs: ['get'] },
       // The apiserver also requires `create` when a GET is upgraded to an exec.
       ...(exec ? [rule('', ['pods/exec'], 'get', 'create'), rule('', ['nodes/proxy'], 'get')] : []),

@@ -68,6 +68,16 @@ const spread = (more = {}) => ({ topologySpreadConstraints: [{ ...term, maxSkew:
 const budget = object('PodDisruptionBudget', 'web', { minAvailable: 2, selector: term.labelSelector })
 const full = pods('other', 'a2 b1', cpu('3500m'))
 const autoscaler = pods('cluster-autoscaler', 'b1')
+const quota = (name: string, hard: string, used: string) =>
+  object('ResourceQuota', 'team', {}, {}, { hard: { [name]: hard }, used: { [name]: used } })
+const limited = { containers: [{ name: 'main', resources: { limits: { cpu: '1' } } }] }
+const shared = volume({ ...disk, accessModes: ['ReadWriteMany'] })
+const attachLimit = (count: number) =>
+  ['a2', 'b1'].map((name) => object('CSINode', name, { drivers: [{ name: 'disk', allocatable: { count } }] }))
+const otherDisk = [
+  ...pods('other', 'a2 b1', { volumes: [{ persistentVolumeClaim: { claimName: 'other' } }] }),
+  volume({ ...disk, claimRef: { namespace: 'shop', name: 'other' } }),
+]
 const accepting = (value: string) => ({ annotations: { 'holdfast.dev/accept-outage': value } })
 
 type Objects = (ReturnType<typeof object> | ReturnType<typeof object>[])[]
@@ -99,6 +109,19 @@ test.each<[string, string, string, Objects]>([
   ['a budget', 'yes', 'yes', [pods('web', 'a1 b1'), budget]],
   ['a bare pod', 'no', 'no', [web({}, '')]],
   ['a smoke test pod', '', '', [web({}, 'Namespace')]],
+  ['one without an owner', '', '', [pods('web', 'a1', {}, '', { labels: { 'holdfast.dev/trial': 'x' } })]],
+  ['a Longhorn node agent', '', '', [web({}, 'InstanceManager')]],
+  ['a full pod quota', 'unknown', 'unknown', [web(), quota('count/pods', '1', '1')]],
+  ['a full quota of limits', 'unknown', 'unknown', [web(limited), quota('limits.cpu', '1900m', '1')]],
+  ['a full quota of something else', 'yes', 'yes', [web(), quota('services', '1', '2')]],
+  [
+    'a quota for one more pod',
+    'yes',
+    'unknown',
+    [web(cpu('0.2')), pods('other', 'a2', cpu('0.2')), quota('requests.cpu', '600m', '400m')],
+  ],
+  ['nodes at their attach limit', 'unknown', 'unknown', [web(claim), shared, otherDisk, attachLimit(1)]],
+  ['nodes below it', 'yes', 'yes', [web(claim), shared, otherDisk, attachLimit(3)]],
   ['a Job', '', '', [web({}, 'Job')]],
   ['a StatefulSet', 'after-fencing', 'after-fencing', [web({}, 'StatefulSet')]],
   ['an operator', 'unknown', 'unknown', [web({}, 'Cluster')]],
@@ -213,6 +236,57 @@ test('exposed workloads come first, then those that are down, then those that st
   ])
 })
 
+test.each<[string, string, Objects]>([
+  ['a stateless pod', 'patch', [web()]],
+  ['replicas that share a volume', 'patch', [pods('web', 'a1 a1', claim), shared]],
+  ['the only writer of a shared volume', 'annotate', [web(claim), shared]],
+  [
+    'the same during a rollout',
+    'annotate',
+    [pods('web', 'a1 a1', claim), shared, object('Deployment', 'web', { replicas: 1 })],
+  ],
+  ['the only writer of an NFS export', 'annotate', [web({ volumes: [{ nfs: {} }] })]],
+  ['data on the node', 'annotate', [pods('web', 'a1 a1', { volumes: [{ hostPath: { path: '/data' } }] })]],
+  ['a database without a volume', 'annotate', [web({ containers: [{ image: 'redis:7' }] })]],
+  [
+    'the Recreate strategy',
+    'annotate',
+    [web(), object('Deployment', 'web', { strategy: { type: 'Recreate' } })],
+  ],
+  ['a StatefulSet', 'annotate', [pods('web', 'a1 a2 b1', {}, 'StatefulSet'), budget]],
+  [
+    "an operator's Deployment",
+    'annotate',
+    [web(), object('Deployment', 'web', {}, { ownerReferences: [{ kind: 'Grafana', name: 'web' }] })],
+  ],
+  ['a StatefulSet on a dead node', 'taint', [pods('web', 'c1', {}, 'StatefulSet'), node('c1', 'Unknown')]],
+  ['a bare pod on a dead node', 'describe', [pods('web', 'c1', claim, ''), node('c1', 'Unknown')]],
+  ['a stateless pod on a dead node', 'describe', [pods('web', 'c1'), node('c1', 'Unknown')]],
+])('the fix for %s is kubectl %s', async (_, verb, objects) => {
+  expect((await inspect(objects)).applications.atRisk[0].commands).toEqual([
+    expect.stringContaining(` ${verb} `),
+  ])
+})
+
+test('a fix does not lower a budget that covers other workloads too', async () => {
+  const all = object('PodDisruptionBudget', 'all', { maxUnavailable: 1, selector: {} })
+  const { applications } = await inspect([pods('web', 'a1 b1'), pods('other', 'a1 a2 b1'), all])
+
+  expect(applications.atRisk[0].commands[1]).toContain('"minAvailable":4')
+})
+
+test("the platform's workloads do not bury the user's", async () => {
+  const others = ['kube-system', 'openshift-dns-operator', 'openshift-ingress'].map((namespace) =>
+    pods('x', 'a1', {}, 'ReplicaSet', { namespace }),
+  )
+
+  expect((await inspect([web(), ...others])).applications).toMatchObject({
+    total: 3,
+    skipped: ['openshift-dns-operator'],
+    atRisk: [{ name: 'openshift-ingress/x' }, { name: 'shop/web' }, { name: 'kube-system/x' }],
+  })
+})
+
 test('the old role gives a partial report and the same exit code', async () => {
   const report = await inspect([pods('web', 'a1 b1')], /persistentvolumes|ingresses/)
 
@@ -227,6 +301,7 @@ test.each<[string, number, Objects]>([
   ['--strict', 0, [web()]],
   ['--fail-on-applications', 3, [web()]],
   ['--fail-on-applications -n kube-system', 0, [web()]],
+  ['--fail-on-applications -n openshift-x', 3, [pods('x', 'a1', {}, '', { namespace: 'openshift-x' })]],
   ['--fail-on-applications -n shoop', 2, [web()]],
   ['--fail-on-applications --no-applications', 2, [web()]],
   ['--fail-on-applications', 0, [web(), object('Deployment', 'web', {}, accepting('any'))]],

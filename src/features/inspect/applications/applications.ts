@@ -49,9 +49,12 @@ export function applicationsOf(
       'Check --namespace against `kubectl get namespaces`.',
     )
   const snapshot = snapshotOf({ ...read, unseen })
-  const workloads = workloadsOf(snapshot, cluster.facts).filter(
-    ({ namespace }) => namespaces.length === 0 || namespaces.includes(namespace),
+  const all = workloadsOf(snapshot, cluster.facts)
+  const workloads = all.filter((one) =>
+    namespaces.length > 0 ? namespaces.includes(one.namespace) : !isPlatform(one),
   )
+  const skipped =
+    namespaces.length > 0 ? [] : [...new Set(all.filter(isPlatform).map(({ namespace }) => namespace))]
   const outages = outagesOf(workloads, snapshot, cluster)
   const zones = new Set(
     snapshot.nodes
@@ -62,13 +65,24 @@ export function applicationsOf(
   const atRisk = workloads
     .filter((one) => one.ready.length === 0 || outages.has(one))
     .map((one) => describe(one, outages.get(one) ?? [], snapshot, spreadOver))
-  return { total: workloads.length, atRisk: atRisk.sort(byUrgency), unseen }
+  return {
+    total: workloads.length,
+    atRisk: atRisk.sort(byUrgency),
+    unseen,
+    ...(skipped.length > 0 && { skipped }),
+  }
 }
+
+/** Users cannot change these. OpenShift's router carries their traffic even without a LoadBalancer. */
+const isPlatform = ({ namespace, exposedBy }: Workload): boolean =>
+  exposedBy.length === 0 && /^(openshift-(?!ingress$)|gke-managed-|(gke-)?gmp-system$)/.test(namespace)
+const isAddOn = ({ name }: Application): boolean => name.startsWith('kube-system/')
 
 const urgencyOf = ({ outages: [worst] }: Application): number => (worst ? rankOf(worst) : 100)
 const byUrgency = (one: Application, other: Application): number =>
   Number(one.accepted) - Number(other.accepted) ||
   other.exposedBy.length - one.exposedBy.length ||
+  Number(isAddOn(one)) - Number(isAddOn(other)) ||
   urgencyOf(other) - urgencyOf(one) ||
   (one.name < other.name ? -1 : 1)
 

@@ -6,6 +6,8 @@ export interface Applications {
   atRisk: Application[]
   /** What could not be read, such as `PersistentVolumes`. */
   unseen: string[]
+  /** The platform's own namespaces, in which only exposed workloads were checked. */
+  skipped?: string[]
 }
 
 export interface Application {

@@ -1,5 +1,7 @@
 import type { IIngress } from 'kubernetes-models/networking.k8s.io/v1/Ingress'
 import type { ICSIDriver } from 'kubernetes-models/storage.k8s.io/v1/CSIDriver'
+import type { ICSINode } from 'kubernetes-models/storage.k8s.io/v1/CSINode'
+import type { IResourceQuota } from 'kubernetes-models/v1/ResourceQuota'
 import { collect } from '../../../kube/api/collect.ts'
 import {
   condition,
@@ -82,6 +84,8 @@ async function readLists(source: Source) {
   const listControllers = (kind: string, query?: string) =>
     list(`${kind}s`, '/apis/apps', (one: Deployment) => [controllerOf(kind, one)], query)
   const [
+    quotas,
+    attachLimits,
     volumes,
     driversWithoutAttach,
     services,
@@ -91,6 +95,16 @@ async function readLists(source: Source) {
     autoscaler,
     ...controllers
   ] = await Promise.all([
+    list('ResourceQuotas', '/api', (one: IResourceQuota) => [
+      { ...identify(one), hard: parseResources(one.status?.hard), used: parseResources(one.status?.used) },
+    ]),
+    list('CSINodes', '/apis/storage.k8s.io', (one: ICSINode) =>
+      (one.spec?.drivers ?? []).map(({ name, allocatable }) => ({
+        node: identify(one).name,
+        driver: name,
+        count: allocatable?.count ?? Infinity,
+      })),
+    ),
     list('PersistentVolumes', '/api', volumeOf),
     list('CSIDrivers', '/apis/storage.k8s.io', ({ metadata, spec }: ICSIDriver) =>
       spec?.attachRequired === false ? [metadata?.name] : [],
@@ -112,6 +126,8 @@ async function readLists(source: Source) {
     listControllers('ReplicaSet', '?labelSelector=%21pod-template-hash'),
   ])
   return {
+    quotas: Map.groupBy(quotas, ({ namespace }) => namespace),
+    attachLimits,
     volumes: new Map(volumes.map((one) => [one.claim, one])),
     driversWithoutAttach,
     services,
@@ -157,6 +173,8 @@ const controllerOf = (kind: string, one: Deployment) => ({
   ...identify(one),
   kind,
   owner: kind === 'ReplicaSet' ? one.metadata?.ownerReferences?.[0] : undefined,
+  operator: one.metadata?.ownerReferences?.[0]?.kind,
+  recreates: one.spec?.strategy?.type === 'Recreate',
   selector: one.spec?.selector,
   replicas: one.spec?.replicas,
   hasReadyPods: !!one.status?.readyReplicas,

@@ -3,6 +3,7 @@ import type { Facts } from '../facts.ts'
 import type { Finding } from '../finding.ts'
 import { taintSeconds, tolerationSeconds, unreachable } from './eviction.ts'
 import type { FilterName, Loss } from './filters.ts'
+import { limitsFor } from './limits.ts'
 import type { ComesBack, Outage } from './outcome.ts'
 import { cached, type Replica } from './replica.ts'
 import { type Placement, type Scheduler, schedulerFor } from './schedule.ts'
@@ -10,7 +11,7 @@ import type { NodeInfo, Snapshot } from './snapshot.ts'
 
 export interface Recovery extends Pick<Outage, 'comesBack' | 'seconds' | 'outlook'> {
   /** Selects the remedy. */
-  cause?: Placement | 'pinned' | 'toleration' | 'cluster'
+  cause?: Placement | 'pinned' | 'toleration' | 'cluster' | 'limit'
 }
 
 const bestFirst: ComesBack[] = ['yes', 'probably', 'unknown', 'after-fencing', 'no']
@@ -38,7 +39,7 @@ const rejections = (kind: Loss['kind']): Record<FilterName, string> => ({
   resources: 'no suitable node has room for its requests',
 })
 
-const builtIn = ['Deployment', 'ReplicaSet', 'ReplicationController', 'StatefulSet']
+export const builtIn = ['Deployment', 'ReplicaSet', 'ReplicationController', 'StatefulSet']
 
 interface Surroundings {
   facts: Facts
@@ -63,6 +64,7 @@ export function recoveryFrom(
     ({ name, isReady, taints }) => isReady && !lost.has(name) && (!isMaster(name) || taints.length === 0),
   )
   const delay = taintSeconds(lost, snapshot.nodes, facts)
+  const limitOf = limitsFor(loss)
   const reasons = rejections(kind)
   const isRejected = (placement: Placement): placement is FilterName => placement in reasons
 
@@ -96,6 +98,8 @@ export function recoveryFrom(
       return { ...unknown('it depends on where the other lost pods go'), cause: placement }
     if (placement === 'preempts')
       return { ...unknown('it fits only by preempting other pods'), cause: placement }
+    const limit = limitOf(pod)
+    if (limit) return { ...unknown(limit), cause: 'limit' }
     return backAfter(delay + tolerationSeconds(pod), pod, placement)
   }
 

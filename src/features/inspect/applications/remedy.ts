@@ -1,7 +1,7 @@
 import { quote } from '../../../base/exec/ssh-command.ts'
 import type { Application, Outage } from './outcome.ts'
 import { hostnameLabel, zoneLabel } from './read.ts'
-import { noWorkerLeft, type Recovery } from './recovery.ts'
+import { builtIn, noWorkerLeft, type Recovery } from './recovery.ts'
 import { acceptAnnotation, type Replica } from './replica.ts'
 import type { Snapshot } from './snapshot.ts'
 import type { Workload } from './workloads.ts'
@@ -20,9 +20,12 @@ const patch = (workload: Workload, spec: object, replicas?: number): string =>
   on(workload, 'patch', '-p', JSON.stringify({ spec: { replicas, template: { spec } } }))
 
 export function remedyWhileDown(workload: Workload, { nodeByName }: Snapshot): Remedy {
-  const stuck = workload.pods.find(({ node }) => nodeByName.get(node)?.isUnreachable)
-  const [pod] = workload.pods
-  if (!stuck)
+  const { kind, pods } = workload
+  const isLost = ({ node }: Replica) => nodeByName.get(node)?.isUnreachable
+  const stuck = pods.find((one) => isLost(one) && (kind === 'StatefulSet' || one.claims.length > 0))
+  const pod = pods.find((one) => !isLost(one)) ?? pods[0]
+  // Fencing would delete a bare pod for good.
+  if (!stuck || kind === 'Pod')
     return {
       remedy: 'Check its events.',
       commands: [on(pod ? { ...pod, kind: 'Pod' } : workload, 'describe')],
@@ -43,6 +46,8 @@ const prerequisites: Partial<Record<NonNullable<Recovery['cause']>, string>> = {
   affinity: 'Spread the pods that its affinity selects',
   'anti-affinity': 'Add a node, or make the anti-affinity preferred',
   toleration: 'Set `tolerationSeconds` for node.kubernetes.io/unreachable',
+  pinned: 'Remove its nodeName',
+  limit: 'Make room under that limit',
   resources: addCapacity,
   contended: addCapacity,
   preempts: addCapacity,
@@ -50,24 +55,35 @@ const prerequisites: Partial<Record<NonNullable<Recovery['cause']>, string>> = {
 
 /** Why adding replicas is not a safe fix, and what to do instead. */
 function manualFix(
-  { kind, pods }: Workload,
+  { kind, pods, controller, namespace }: Workload,
   pod: Replica,
   { outlook }: Recovery,
   { volumesOf }: Snapshot,
+  replicas: number,
 ): string | undefined {
   if (outlook === noWorkerLeft.outlook) return 'Add a worker elsewhere'
   if (kind === 'Pod') return 'Run it as a Deployment with two replicas'
   if (kind === 'DaemonSet') return 'Let it run on more nodes and zones'
+  if (namespace === 'openshift-ingress') return 'Set `replicas` and `nodePlacement` in its IngressController'
+  const current = controller?.replicas ?? pods.length
   if (
+    pod.rules.hasHostPath ||
     volumesOf(pod).filter(({ isShared, nodeAffinity }) => isShared && !nodeAffinity).length <
-    pod.claims.length
+      pod.claims.length
   )
     return 'Replicate its data to an instance elsewhere, or use storage that spans nodes and zones'
-  if (kind === 'StatefulSet')
-    return pods.length > 1 ? undefined : 'Add a replica elsewhere, if the application supports that'
-  return ['Deployment', 'ReplicaSet', 'ReplicationController'].includes(kind)
+  // A second writer can corrupt data, and a new member can change a quorum.
+  if (
+    kind === 'StatefulSet'
+      ? replicas > current
+      : current === 1 && (pod.rules.hasData || controller?.recreates)
+  )
+    return 'Add a replica elsewhere, if the application supports that'
+  // An operator would revert a patch.
+  const owner = controller?.operator ?? kind
+  return builtIn.includes(owner)
     ? undefined
-    : `Configure the ${kind} with replicas on several nodes and zones`
+    : `Configure the ${owner} with replicas on several nodes and zones`
 }
 
 /** @param zones how many zones to spread over; 0 to spread over nodes */
@@ -79,7 +95,11 @@ export function remedyFor(
 ): Remedy {
   const { kind, controller, ready, pods, budgets, namespace } = workload
   const [pod, worst] = [ready[0] as Replica, outages[0] as Outage & Recovery]
-  const manual = manualFix(workload, pod, worst, snapshot)
+  const current = controller?.replicas ?? pods.length
+  const desired = Math.max(1, ...budgets.map((one) => Math.min(one.desired, ready.length)))
+  const domains = Math.max(2, zones || new Set(ready.map(({ node }) => node)).size)
+  const replicas = Math.max(current, Math.ceil((desired * domains) / (domains - 1)))
+  const manual = manualFix(workload, pod, worst, snapshot, replicas)
   if (manual) {
     const annotation = `${acceptAnnotation}=${outages.every(({ loss }) => loss === 'zone') ? 'zone' : 'any'}`
     // The annotation counts only on objects that can be read.
@@ -89,12 +109,6 @@ export function remedyFor(
       commands: targets.map((one) => on(one, 'annotate', '--overwrite', annotation)),
     }
   }
-  const desired = Math.max(1, ...budgets.map((one) => Math.min(one.desired, ready.length)))
-  const domains = Math.max(2, zones || new Set(ready.map(({ node }) => node)).size)
-  const replicas = Math.max(
-    controller?.replicas ?? pods.length,
-    Math.ceil((desired * domains) / (domains - 1)),
-  )
   const common = Object.entries(pod.labels).filter(
     ([key, value]) => !key.endsWith('-hash') && pods.every(({ labels }) => labels[key] === value),
   )
@@ -118,9 +132,12 @@ export function remedyFor(
   return {
     remedy: [
       first && `${first}.`,
-      `Run ${replicas} replicas across ${zones > 0 ? 'zones' : 'nodes'}${pods.length === 1 ? ', if it supports more than one' : ''}.`,
-      relative.length > 0 && `Make its budget require ${desired}.`,
-      kind.startsWith('Replica') && 'Then delete its old pods one at a time.',
+      `Run ${replicas} replicas across ${zones > 0 ? 'zones' : 'nodes'}${current === 1 ? ', if it supports more than one' : ''}.`,
+      ...relative.map((one) => `Make budget ${one.name} require ${one.desired}.`),
+      kind.startsWith('Replica')
+        ? 'Then delete its old pods one at a time.'
+        : `The patch restarts its pods${controller?.recreates ? ', all at once' : ''}.`,
+      pod.rules.hasScratchVolume && 'That erases their emptyDir and ephemeral volumes.',
     ]
       .filter(Boolean)
       .join(' '),
@@ -133,12 +150,12 @@ export function remedyFor(
         },
         replicas,
       ),
-      ...relative.map(({ name }) =>
+      ...relative.map(({ name, desired: minAvailable }) =>
         on(
           { namespace, kind: 'pdb', name },
           'patch',
           '-p',
-          JSON.stringify({ spec: { minAvailable: desired, maxUnavailable: null } }),
+          JSON.stringify({ spec: { minAvailable, maxUnavailable: null } }),
         ),
       ),
     ],

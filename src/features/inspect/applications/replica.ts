@@ -49,11 +49,21 @@ function unmodelledIn(spec: Partial<PodSpec>): string | undefined {
     : undefined
 }
 
+const databaseImage = /(^|\/)(etcd|mariadb|mongo(db)?|mysql|postgres(ql)?|rabbitmq|redis|valkey)([:@]|$)/
+
 function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
   const sidecars = spec.initContainers?.filter(({ restartPolicy }) => restartPolicy === 'Always') ?? []
   const containers = [...(spec.containers ?? []), ...sidecars]
+  const mounts = containers.flatMap(({ volumeMounts }) => volumeMounts ?? [])
+  const isReadOnly = (volume: string) => {
+    const own = mounts.filter(({ name }) => name === volume)
+    return own.length > 0 && own.every(({ readOnly }) => readOnly)
+  }
+  const writes = (...types: string[]) =>
+    !!spec.volumes?.some((one) => types.some((type) => type in one) && !isReadOnly(one.name))
   return {
     requests: requestsOf(spec),
+    limits: requestsOf(spec, 'limits'),
     isPinned,
     nodeSelector: spec.nodeSelector ?? {},
     nodeAffinity: spec.affinity?.nodeAffinity?.[required]?.nodeSelectorTerms,
@@ -73,7 +83,11 @@ function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
     preempts: spec.preemptionPolicy !== 'Never',
     /** With a grace period, an evicted pod stays Terminating until its kubelet responds. */
     hasGracePeriod: spec.terminationGracePeriodSeconds !== 0,
-    hasHostPath: !!spec.volumes?.some(({ hostPath }) => hostPath),
+    hasHostPath: writes('hostPath'),
+    hasScratchVolume: writes('emptyDir', 'ephemeral'),
+    hasData:
+      writes('persistentVolumeClaim', 'nfs', 'cephfs', 'azureFile', ...diskTypes) ||
+      containers.some(({ image = '' }) => databaseImage.test(image)),
     ingressClass: containers
       .flatMap(({ args }) => args ?? [])
       .find((word) => /^--?ingress-class=/.test(word))

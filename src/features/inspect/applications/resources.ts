@@ -12,7 +12,7 @@ export function parseResources(quantities: Record<string, string | number> | und
       /^(.*?)(?:([numkKMGTPE])(i)?)?$/.exec(String(quantities[name])) ?? []
     const value = Number(digits) * (binary ? 1024 : 1000) ** (powers[prefix] ?? 0)
     // Kubernetes rounds up. The offset cancels floating-point error.
-    parsed[name] = Math.ceil(value * (name === 'cpu' ? 1000 : 1) - 1e-7) || 0
+    parsed[name] = Math.ceil(value * (name.endsWith('cpu') ? 1000 : 1) - 1e-7) || 0
   }
   return parsed
 }
@@ -27,18 +27,18 @@ export function combine(
 }
 
 /** What the scheduler reserves. A sidecar runs beside later init containers and the main ones. Omits zeros. */
-export function requestsOf(spec: Partial<PodSpec>): Resources {
+export function requestsOf(spec: Partial<PodSpec>, field: 'requests' | 'limits' = 'requests'): Resources {
   const sidecars: Resources[] = []
   const phases = (spec.initContainers ?? []).map(({ resources, restartPolicy }) => {
-    const own = parseResources(resources?.requests)
+    const own = parseResources(resources?.[field])
     const phase = combine([...sidecars, own])
     if (restartPolicy === 'Always') sidecars.push(own)
     return phase
   })
-  const main = (spec.containers ?? []).map(({ resources }) => parseResources(resources?.requests))
+  const main = (spec.containers ?? []).map(({ resources }) => parseResources(resources?.[field]))
   const peak = combine([...phases, combine([...sidecars, ...main])], Math.max)
   const total = combine([
-    { ...peak, ...parseResources(spec.resources?.requests), pods: 1 },
+    { ...peak, ...parseResources(spec.resources?.[field]), pods: 1 },
     parseResources(spec.overhead),
   ])
   return Object.fromEntries(Object.entries(total).filter(([, amount]) => amount > 0))

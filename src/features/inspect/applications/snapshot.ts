@@ -39,6 +39,9 @@ export function snapshotOf(facts: ApplicationFacts) {
         pods: [],
         targets: selectedBy(term, pod),
       })).pods.push(pod)
+  const volumesOf = ({ namespace, claims }: Replica): Volume[] =>
+    claims.flatMap((claim) => facts.volumes.get(`${namespace}/${claim}`) ?? [])
+  const attached = new Map<string, Volume[]>()
   return {
     ...facts,
     nodes,
@@ -58,8 +61,9 @@ export function snapshotOf(facts: ApplicationFacts) {
       facts.pods.some(({ owner, isReady }) => isReady && /cluster-autoscaler(?!-operator)/.test(owner.name)),
     lowestPriority: facts.pods.reduce((least, { rules }) => Math.min(least, rules.priority), Infinity),
     controllerOf: ({ namespace, owner }: Replica) => facts.controllers.get(workloadKey(namespace, owner)),
-    volumesOf: ({ namespace, claims }: Replica): Volume[] =>
-      claims.flatMap((claim) => facts.volumes.get(`${namespace}/${claim}`) ?? []),
+    volumesOf,
+    volumesOn: (node: string) =>
+      cached(attached, node, () => [...new Set(byNode.get(node)?.flatMap(volumesOf))]),
   }
 }
 

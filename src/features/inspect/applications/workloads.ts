@@ -1,3 +1,4 @@
+import { smokeTestLabel } from '../../../kube/smoke-test/objects.ts'
 import type { Facts } from '../facts.ts'
 import { type Controller, workloadKey } from './read.ts'
 import { cached, type Replica } from './replica.ts'
@@ -17,8 +18,10 @@ export interface Workload {
 
 type Select = (...selection: Parameters<Snapshot['select']>) => Workload[]
 
-const isDns = ({ namespace, labels }: Replica): boolean =>
-  namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns'
+/** Longhorn runs an InstanceManager for each node, and a smoke test pod is owned by its namespace. */
+const ignoredKinds = ['InstanceManager', 'Job', 'Namespace', 'Node', 'TaskRun', 'Workflow']
+const isIgnored = ({ namespace, labels }: Replica): boolean =>
+  smokeTestLabel in labels || (namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns')
 
 /** Groups pods by controller. Leaves out Jobs, node agents, and what the cluster's own checks report. Pure. */
 export function workloadsOf(snapshot: Snapshot, { callees }: Facts): Workload[] {
@@ -73,9 +76,7 @@ export function workloadsOf(snapshot: Snapshot, { callees }: Facts): Workload[] 
   const backends = markExposed(snapshot, select, [...all.values()])
   const reported = new Set(callees.flatMap(({ service = '' }) => backends.get(service) ?? []))
   return [...all.values()].filter((one) => {
-    // A smoke test pod is owned by its namespace.
-    if (['Job', 'Namespace', 'Node', 'Workflow', 'TaskRun'].includes(one.kind) || one.pods.some(isDns))
-      return false
+    if (ignoredKinds.includes(one.kind) || one.pods.some(isIgnored)) return false
     if (one.pods.length === 0) return lacksPods(one.controller)
     return one.exposedBy.length > 0 || (one.kind !== 'DaemonSet' && !reported.has(one))
   })
