@@ -31,7 +31,7 @@ export function applicationsOf(
   cluster: Simulated,
 ): Applications {
   // A dump serves its lists even if it is truncated or lacks namespaces.
-  const lacksPods = cluster.facts.gaps.some(({ what }) => /^(the pods of|part of|some Nodes)/.test(what))
+  const lacksPods = cluster.facts.gaps.some((gap) => gap.lacksPods)
   const unseen = [...new Set([...read.unseen, ...(lacksPods ? ['pods'] : [])])]
   if (
     read.nodes.length === 0 ||
