@@ -22,7 +22,13 @@ export interface Search extends Wanted, Pick<Operation, 'report' | 'stop'> {
   buildIndex(backup: Backup): Promise<SnapshotIndex>
 }
 
-/** The search for an earlier namespace only leads to a warning, so its downloads are limited. */
+export interface Found {
+  backup: Backup
+  /** If `backup` has a recreated namespace, the last backup of the earlier one. */
+  earlier?: Backup | undefined
+}
+
+/** Most namespaces were never recreated, so the search for an earlier one limits its downloads. */
 const maxExtraBytes = 1e9
 const indexesAtOnce = 4
 
@@ -93,7 +99,7 @@ const skipped = ({ report }: Search, { id }: Backup, reason: string): undefined 
  * recreated several times, so every newer backup is checked. Warns about each one that cannot be read.
  * @throws HoldfastError `backup-not-found`, `object-not-found`, or the newest backup's error if none can be read
  */
-export async function findBackup(search: Search): Promise<Backup> {
+export async function findBackup(search: Search): Promise<Found> {
   const { cluster, namespace, objects } = search
   const malformed = objects.find((word) => !objectForm.test(word))
   if (malformed !== undefined)
@@ -115,9 +121,7 @@ export async function findBackup(search: Search): Promise<Backup> {
         return skipped(search, backup, messageOf(error))
       }))
     const match = index && matchIn(index, search)
-    if (!match) continue
-    await warnIfRecreated(search, backup, match.createRevision)
-    return backup
+    if (match) return { backup, earlier: await findEarlier(search, backup, match.createRevision) }
   }
   const oldest = backups.at(-1)
   if (!oldest)
@@ -137,7 +141,11 @@ export async function findBackup(search: Search): Promise<Backup> {
 }
 
 /** A GitOps tool recreates a deleted namespace within minutes, without its data. The next backup has the new one. */
-async function warnIfRecreated(search: Search, chosen: Backup, createRevision: number): Promise<void> {
+async function findEarlier(
+  search: Search,
+  chosen: Backup,
+  createRevision: number,
+): Promise<Backup | undefined> {
   const { report, namespace } = search
   const earlier = search.backups
     .filter(
@@ -149,7 +157,7 @@ async function warnIfRecreated(search: Search, chosen: Backup, createRevision: n
   for await (const { backup, stored } of withIndexes(search, earlier)) {
     const which = `${backup.id}, ${whenTaken(backup.takenAt)}`
     if (!stored && downloadedBytes > maxExtraBytes)
-      return warn(
+      return void warn(
         report,
         `Stopped looking for an earlier namespace ${namespace} at ${which}: it has no usable index.`,
       )
@@ -157,18 +165,20 @@ async function warnIfRecreated(search: Search, chosen: Backup, createRevision: n
     const index =
       stored ??
       (await search.buildIndex(backup).catch((error: unknown) => skipped(search, backup, messageOf(error))))
-    if (index && matchIn(index, search))
-      return warn(
-        report,
-        `Namespace ${namespace} was deleted and recreated, and ${chosen.id} has the new one. ` +
-          `The last backup of the earlier one is ${which}. To use it, rerun this command with that ID.`,
-      )
+    if (!index || !matchIn(index, search)) continue
+    warn(
+      report,
+      `Namespace ${namespace} was deleted and recreated, and ${chosen.id} has the new one. ` +
+        `The last backup of the earlier one is ${which}. To use it, rerun this command with that ID.`,
+    )
+    return backup
   }
+  return undefined
 }
 
 /** The same warning for `latest`. It is skipped if that backup has no index. */
 export async function checkLatest(search: Search, latest: Backup): Promise<void> {
   const index = await search.storedIndex(latest)
   const match = index && matchIn(index, search)
-  if (match) await warnIfRecreated(search, latest, match.createRevision)
+  if (match) await findEarlier(search, latest, match.createRevision)
 }

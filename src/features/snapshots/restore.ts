@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../base/errors.ts'
+import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
 import { asStep, type Report, warn } from '../../base/events.ts'
 import { printable } from '../../base/printable.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
@@ -7,7 +7,16 @@ import { applyRestore } from './apply.ts'
 import { howToRetain } from './claims.ts'
 import { diffNamespace, type FieldChange, type NamespaceDiff, ownItems } from './diff.ts'
 import { withRefusals } from './dry-run.ts'
-import { type AnyObject, collectionOf, type Item, isClaim, nameOf, type Resource, typeOf } from './objects.ts'
+import {
+  type AnyObject,
+  collectionOf,
+  type Item,
+  isClaim,
+  nameOf,
+  type Resource,
+  restoredFrom,
+  typeOf,
+} from './objects.ts'
 import { planRestore } from './plan.ts'
 import { beforeDeletion } from './plan-existing.ts'
 import {
@@ -20,6 +29,7 @@ import {
 } from './read-namespace.ts'
 import { hasReadiness } from './readiness.ts'
 import { NotInSnapshotError, notInSnapshot, resolveName, withDependents } from './scope.ts'
+import type { Snapshot } from './snapshot.ts'
 import type { Outcome, Readiness, RestoreFacts, Step } from './step.ts'
 import { readStorage, unclaimedWarnings } from './storage.ts'
 import { pathIn, type Target } from './target.ts'
@@ -27,7 +37,7 @@ import { readVolumes, reserveVolumes, volumesMissing } from './volumes.ts'
 import { waitForWorkloads, waitUntilGone } from './wait.ts'
 
 export interface Sides {
-  past: Side
+  past: Side & Pick<Snapshot, 'recreated'>
   live: KubeApi
   /** If false, the live cluster must be the one that the snapshot was taken from. */
   allowsOtherCluster: boolean
@@ -130,6 +140,7 @@ export async function restoreFromSnapshot(
   const read = (now: Contents) => readFacts(sides, past, now, options, isOther)
   const facts = await afterDeletions(report, target, { past, live, read }, options)
   const steps = await withRefusals(target, planRestore(facts), options.yes)
+  refuseRecreated(sides, past.namespace, facts, steps)
   const outcomes = new Map<Step, Outcome>(steps.map((step) => [step, { error: step.obstacle, warnings: [] }]))
   for (const warning of unclaimedWarnings(facts)) warn(report, printable(warning))
   if (options.yes) {
@@ -146,6 +157,34 @@ export async function restoreFromSnapshot(
     if (options.waitMs > 0) await reportWait(report, target, outcomes, pods)
   }
   return [...outcomes].map(([step, outcome]) => described(step, outcome))
+}
+
+/**
+ * A backup of a namespace that GitOps has recreated would restore nothing, and report success. The earlier backup is
+ * not a safe default either, because it may be weeks old. Only a later loss shows which one the user means.
+ */
+function refuseRecreated(
+  { past: { recreated } }: Sides,
+  namespace: AnyObject,
+  { live, named }: RestoreFacts,
+  steps: readonly Step[],
+): void {
+  const { name, uid, creationTimestamp } = namespace.metadata
+  const isDeleted = live.get(nameOf(namespace))?.metadata.uid !== uid || named.some((one) => !live.has(one))
+  const isChangedSinceRestore =
+    steps.some(({ item }) => item.object.metadata.annotations?.[restoredFrom]) &&
+    steps.some(({ action }) => ['create', 'overwrite', 'replace'].includes(action))
+  if (!recreated || isDeleted || isChangedSinceRestore) return
+  const remedy = [
+    `To restore the earlier namespace, run \`holdfast backup restore ${recreated.before}\` with the same flags.`,
+    'If a chart has generated new passwords, add --overwrite.',
+    ...steps.flatMap(({ object, obstacle }) =>
+      isClaim(object) && obstacle ? `${nameOf(object)}: ${obstacle}.` : [],
+    ),
+    `For the current namespace, specify ${recreated.after} instead.`,
+  ]
+  const message = `Specify a backup: namespace ${name} was recreated at ${creationTimestamp}`
+  throw new InvalidInputError(message, [], remedy.join(' '))
 }
 
 const objectsOf = ({ items }: Pick<Contents, 'items'>): AnyObject[] => items.map(({ object }) => object)

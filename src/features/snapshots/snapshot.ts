@@ -16,7 +16,7 @@ import { recordIn, unsealIndex, unsealState } from '../../state/backups/state.ts
 import { readSecretsKeys } from '../../state/pki/secrets-keys.ts'
 import { keys } from '../../state/store/keys.ts'
 import { backupForms, chooseBackup, whenTaken } from './choose-backup.ts'
-import { checkLatest, findBackup, type Search, type Wanted } from './find-backup.ts'
+import { checkLatest, type Found, findBackup, type Search, type Wanted } from './find-backup.ts'
 import { withDecompressed } from './open/decompress.ts'
 import { withOpenLock } from './open/folder.ts'
 
@@ -26,6 +26,8 @@ export interface Snapshot {
   title: string
   /** RFC 3339. Unknown for a file. */
   takenAt?: string
+  /** Set if a search chose it, and it has a recreated namespace: the IDs of each namespace's last backup. */
+  recreated?: Record<'before' | 'after', string> | undefined
   /** A cache key: equal only for the same content. */
   identity: string
   /** An apiserver EncryptionConfiguration that decrypts its Secrets. */
@@ -63,9 +65,9 @@ async function backupFor(
   access: BackupAccess,
   backups: readonly Backup[],
   { word, wanted }: Choice,
-): Promise<Backup> {
+): Promise<Found> {
   const { home, report, stop } = operation
-  if (!wanted) return chooseBackup(backups, word, cluster.name, new Date())
+  if (!wanted) return { backup: chooseBackup(backups, word, cluster.name, new Date()) }
   const search = (progress?: Progress): Search => ({
     ...wanted,
     report,
@@ -94,7 +96,7 @@ async function backupFor(
     )
   const backup = chooseBackup(backups, word, cluster.name, new Date())
   if (word === 'latest') await checkLatest(search(), backup)
-  return backup
+  return { backup }
 }
 
 async function storedIndex({ home }: Operation, backup: Backup, { source, keyFile }: BackupAccess) {
@@ -127,7 +129,7 @@ export async function snapshotOfCluster(
   const source = await backupsOf(operation, cluster)
   const backups = await source.list(cluster.name, warnOnUnreadable(operation))
   const access = { source, ...(keyFile !== undefined && { keyFile }) }
-  const backup = await backupFor(operation, cluster, access, backups, choice)
+  const { backup, earlier } = await backupFor(operation, cluster, access, backups, choice)
   operation.report({ type: 'note', message: `Using backup ${backup.id}, ${whenTaken(backup.takenAt)}.` })
   const ownEncryption = async (): Promise<string | undefined> => {
     if (cluster.declaration.cluster.spec.hosts)
@@ -142,6 +144,7 @@ export async function snapshotOfCluster(
   return {
     title: `backup ${backup.id}`,
     takenAt: backup.takenAt,
+    recreated: earlier && { before: earlier.id, after: backup.id },
     identity: backup.sha256,
     encryption:
       encryption ??

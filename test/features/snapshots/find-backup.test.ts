@@ -33,7 +33,7 @@ async function search(history: string, { isIndexed = true, sizeBytes = 1 } = {})
       return indexOf(backup)
     },
   }).then(
-    ({ id }) => id,
+    ({ backup }) => backup.id,
     ({ code }) => code,
   )
   return { found, named: warnings.map((text) => text.match(/#\d/g)?.at(-1)), downloads }

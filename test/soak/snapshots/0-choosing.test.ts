@@ -122,6 +122,28 @@ test('once it is recreated, the last backup of the earlier one is named', async 
     })
 })
 
+test.each(['', ' --object svc/db --overwrite'])(
+  'a restore%s does not succeed with a backup of the recreated namespace',
+  async (flags) => {
+    expect(await run(`restore -n shop --yes${flags}`)).toMatchObject({
+      code: 2,
+      err: expect.stringContaining(`backup restore ${ids.third}`),
+    })
+  },
+)
+
+test.each([
+  ['service db -n shop', ' --object svc/db'],
+  ['role db -n shop', ''],
+  ['namespace shop --wait=false', ''],
+])('after `delete %s`, that backup is the right one', async (what, flags) => {
+  await live.kubectl(`delete ${what}`)
+
+  const { code, out, err } = await run(`restore -n shop --yes${flags}`)
+
+  expect({ code, out }, err).toEqual({ code: 0, out: expect.stringContaining(ids.recreated) })
+})
+
 test("a compressed file with OpenShift's prefix and a date for a name is opened", async () => {
   const dir = join(live.cli.cwd, 'openshift')
   mkdirSync(dir)

@@ -31,7 +31,7 @@ import { serve } from './serve.ts'
 import { onWorkstation } from './workstation.ts'
 
 /** A snapshot, served read-only by a scratch etcd and apiserver. */
-export interface OpenSnapshot {
+export interface OpenSnapshot extends Pick<Snapshot, 'recreated'> {
   api: KubeApi
   /** Objects are read under `/registry`, whatever the snapshot's prefix is. */
   etcd: KeyValues
@@ -87,6 +87,7 @@ export async function openSnapshot(
     api,
     etcd: served.prefix ? withPrefix(etcd, served.prefix) : etcd,
     folder,
+    recreated: snapshot.recreated,
     kubernetesVersion: served.kubernetesVersion,
     release() {
       clearInterval(inUse)
