@@ -261,7 +261,7 @@ export const errorCodes = {
       'the demo application did not respond within three minutes; no master was killed',
     ],
     'demo-failed':
-      'the cluster lost a write or did not heal after the first kill; no second master was killed',
+      'the cluster lost a write or did not heal after the first kill, so no second master was killed; or the application was not restored',
     'drill-refused':
       'the fault could break quorum or lose data, the fleet cannot tolerate losing a cluster, or the fault is not possible here; nothing was changed',
     'drill-not-confirmed': [badInput, 'the cluster is not local; add `--yes`'],

@@ -1,11 +1,15 @@
+import { exitCodes } from '../base/error-codes.ts'
 import { HoldfastError } from '../base/errors.ts'
 import { seconds } from '../features/drills/clock.ts'
 import type { DrillReport } from '../features/drills/drill.ts'
 import { gradeOf, lostText } from '../features/drills/report/facts.ts'
 import type { Verdict } from '../features/drills/verdict.ts'
+import { CliCommand } from './command.ts'
+import { registerBackup } from './commands/backup.ts'
 import { bringUp } from './commands/up.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { watchDrill } from './drill-run.ts'
+import { flagWords } from './options.ts'
 import { isTable, printResult, renderTable } from './print.ts'
 
 export interface DemoOptions extends CommonOptions {
@@ -29,11 +33,14 @@ export interface DemoReport {
   totalMs: number
   follower: DrillReport
   leader: DrillReport
+  /** The application after its namespace was deleted and restored. `entries` counts those from before. */
+  restore?: { url: string; entries: number; lost: number; restoreMs: number }
 }
 
 /**
- * Creates the cluster and starts an application, then kills a follower's machine and the leader's.
- * @returns whether the cluster healed both times without losing a write
+ * Creates the cluster and starts an application, then kills a follower's machine and the leader's. Finally, it
+ * deletes and restores the application.
+ * @returns whether everything recovered without losing a write
  */
 export async function runDemo(cli: Cli, name: string, options: DemoOptions): Promise<boolean> {
   const { bold } = cli.colours
@@ -73,11 +80,61 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
   }
   print(`\n${bold('4.')} Kill the master that is the etcd leader\n`)
   const leader = await kill('leader')
-  const passed = await hasHealed(cli, name, options, leader)
-  const report: DemoReport = { cluster: name, passed, upMs, totalMs: elapsedMs(), follower, leader }
-  print(`\n${summary(report)}\n${bold(name)} keeps running. Try next:\n${nextSteps(name, application)}`)
+  const isHealed = await hasHealed(cli, name, options, leader)
+  const restore = isHealed && application ? await deleteAndRestore(cli, name, options, print) : undefined
+  const passed = isHealed && !restore?.lost
+  const report: DemoReport = {
+    cluster: name,
+    passed,
+    upMs,
+    totalMs: elapsedMs(),
+    follower,
+    leader,
+    ...(restore && { restore }),
+  }
+  print(
+    `\n${summary(report)}\n${bold(name)} keeps running. Try next:\n${nextSteps(name, restore?.url ?? application)}`,
+  )
   printResult(cli, options, report)
   return passed
+}
+
+/** Runs the restore as the command that it prints. */
+async function deleteAndRestore(
+  cli: Cli,
+  name: string,
+  options: DemoOptions,
+  print: (text: string) => void,
+): Promise<DemoReport['restore']> {
+  const { bold } = cli.colours
+  const { deleteGuestbook, namespace, readGuestbook } = await import(
+    '../features/drills/operations/guestbook.ts'
+  )
+  print(`\n${bold('5.')} Delete the application's namespace, and restore it with its data\n`)
+  const before = await cli.operateOn(options, name, deleteGuestbook)
+  if (!before) return undefined
+  const words = ['backup', 'restore', '--namespace', namespace, '--cluster', name, '--yes']
+  const command = `holdfast ${words.join(' ')}${flagWords({ state: options.state })}`
+  print(`\n  ${command}\n\n`)
+  const started = performance.now()
+  const inner: Cli = { ...cli, io: { ...cli.io, out: print } }
+  const program = new CliCommand(inner)
+  registerBackup(program, inner)
+  await program.parseAsync([...words, ...(options.state ? ['--state', options.state] : [])], {
+    from: 'user',
+  })
+  if (inner.exitCode !== exitCodes.ok)
+    throw new HoldfastError('demo-failed', 'The demo application was not fully restored', {
+      remedy: `Rerun \`${command}\`.`,
+    })
+  const after = await cli.operateOn(options, name, readGuestbook)
+  const found = new Set(after.entries)
+  return {
+    url: after.url,
+    entries: before.entries.length,
+    lost: before.entries.filter((entry) => !found.has(entry)).length,
+    restoreMs: Math.round(performance.now() - started),
+  }
 }
 
 /** A new master serves before it has finished booting, so this also waits until every check passes. */
@@ -110,7 +167,7 @@ async function mayBeUsed(cli: Cli, name: string, options: DemoOptions): Promise<
   return exists
 }
 
-function summary({ passed, follower, leader, upMs, totalMs }: DemoReport): string {
+function summary({ passed, follower, leader, restore, upMs, totalMs }: DemoReport): string {
   const kills = Object.entries({ 'a follower': follower, 'the leader': leader })
   const cells = (verdict: Verdict): string[] => [
     `${verdict.failed} of ${verdict.sent}`,
@@ -125,6 +182,11 @@ function summary({ passed, follower, leader, upMs, totalMs }: DemoReport): strin
   return [
     `Kubernetes API clients:\n${renderTable([...headings, 'full recovery'], ofApi)}`,
     ...(ofApplication.length > 0 ? [`Application clients:\n${renderTable(headings, ofApplication)}`] : []),
+    ...(restore
+      ? [
+          `Restored the deleted application in ${seconds(restore.restoreMs)}, with ${restore.entries - restore.lost} of ${restore.entries} entries.\n`,
+        ]
+      : []),
     ...(passed && kills.some(([, { judgement }]) => !judgement.passed)
       ? [
           'The cluster healed and lost nothing, but exceeded a limit above. All its machines share this host.\n',

@@ -308,6 +308,7 @@ type Demo = {
   totalMs: number
   follower: DrillReport
   leader: DrillReport
+  restore?: { url: string; entries: number; lost: number; restoreMs: number } // of the deleted application
 }
 
 // The window is the two seconds after the fault.

@@ -17,7 +17,7 @@ async function entriesAt(url: string | undefined): Promise<number> {
   return Number(/ has (\d+) entries/.exec(await answer.text())?.[1])
 }
 
-test('the README’s first command creates a cluster, runs an application, and kills two masters without losing a write', async () => {
+test('the README’s first command creates a cluster, runs an application, kills two masters and restores the application without losing a write', async () => {
   const demo = startHoldfast(['demo'], 540_000)
   const firstDrill = new Promise<void>((resolve) =>
     demo.onLine((line) => {
@@ -71,6 +71,11 @@ test('the README’s first command creates a cluster, runs an application, and k
   expect(nodes.match(/ Ready /g)).toHaveLength(4)
   // The guestbook really has what the demo says it acknowledged.
   const acknowledged = rows.slice(2).reduce((sum, [, , lost]) => sum + Number(lost?.split(' of ')[1]), 0)
-  expect(await entriesAt(next[1]?.split(' ').at(-1))).toBeGreaterThanOrEqual(acknowledged)
+  const entries = await entriesAt(next[1]?.split(' ').at(-1))
+  expect(entries).toBeGreaterThanOrEqual(acknowledged)
+  expect(ran.out).toContain(`${entries} of ${entries} entries`)
+  // The PVC is not the original one.
+  const claim = await mustRun('--cluster demo kubectl get pvc -n holdfast-guestbook -o yaml'.split(' '))
+  expect(claim).toContain('holdfast.dev/restored-from')
   await mustBeWell('demo')
 })

@@ -12,6 +12,7 @@ export function registerDemo(program: CliCommand, cli: Cli): void {
       'Run an application, kill two masters, and show the client impact.',
       `
 Creates a cluster named demo and leaves it running for you to explore.
+The last step deletes the application and restores it with its data.
 
 Examples:
   holdfast demo

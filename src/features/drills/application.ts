@@ -64,12 +64,14 @@ export async function evaluateApplication(
   }
 }
 
+export async function entriesAt(url: string): Promise<string[]> {
+  const { status, body } = await requestApplication(url, 'GET', 'all', readTimeoutMs)
+  if (status !== 200) throw new Error(`status ${status}`)
+  return body.split('\n').filter(Boolean)
+}
+
 async function readEntries(url: string, timeoutMs: number): Promise<MasterReadBack> {
-  const read = async (): Promise<MasterReadBack> => {
-    const { status, body } = await requestApplication(url, 'GET', 'all', readTimeoutMs)
-    if (status !== 200) throw new Error(`status ${status}`)
-    return { master: url, names: new Set(body.split('\n')) }
-  }
+  const read = async (): Promise<MasterReadBack> => ({ master: url, names: new Set(await entriesAt(url)) })
   return retry(read, { timeoutMs, everyMs: 500 }).catch((error: unknown) => ({
     master: url,
     error: messageOf(error),

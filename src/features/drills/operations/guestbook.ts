@@ -7,14 +7,16 @@ import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import { asStep, warn } from '../../../base/events.ts'
 import { retry } from '../../../base/until.ts'
 import { hasOnlyLegacyMasters } from '../../../core/legacy.ts'
-import { type KubeApi, type KubeObject, kubeApi } from '../../../kube/api/api.ts'
-import { adminEntry } from '../../../operations/access/admin-entry.ts'
+import type { BinVolume } from '../../../core/plan/recycle-bin.ts'
+import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import { withAdminApi } from '../../../operations/access/admin-entry.ts'
+import { takeBackups } from '../../../operations/backups/backups.ts'
 import { loadImage } from '../../../operations/machines/load-image.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../../../operations/operation.ts'
-import { requestApplication } from '../application.ts'
+import { entriesAt, requestApplication } from '../application.ts'
 
 const manifestFile = new URL('../../../../assets/guestbook.yaml', import.meta.url)
-const namespace = 'holdfast-guestbook'
+export const namespace = 'holdfast-guestbook'
 const inCore = (resource: string): string => `/api/v1/namespaces/${namespace}/${resource}/guestbook`
 const paths = {
   Namespace: `/api/v1/namespaces/${namespace}`,
@@ -24,7 +26,7 @@ const paths = {
   Deployment: `/apis/apps/v1/namespaces/${namespace}/deployments/guestbook`,
 }
 
-const startTimeoutMs = 180_000
+const stepTimeoutMs = 180_000
 const pauseMs = 250
 
 /**
@@ -43,27 +45,93 @@ export async function startGuestbook(operation: Operation, cluster: Cluster): Pr
   if (!image) return undefined
   const path = busyboxArchive(image.dir)
   await loadImage(operation, cluster, { source: path, path })
-  const { server, caPem, ...admin } = await adminEntry(cluster)
-  const api = kubeApi({ server, ca: caPem, cert: admin.certPem, key: admin.keyPem })
-  return asStep(report, 'guestbook', 'Start the guestbook', async (progress) => {
-    let isInstalled = false
-    const start = async (): Promise<string> => {
-      try {
-        if (!isInstalled) await install(api)
-        isInstalled = true
-        return await urlOnceReady(api)
-      } catch (error) {
-        progress(messageOf(error))
-        throw error
-      }
-    }
-    return retry(start, { timeoutMs: startTimeoutMs, everyMs: pauseMs }, () => stop.aborted).catch(
-      (error: unknown) => {
-        throwIfStopped(operation)
-        throw notReady(cluster, error)
-      },
+  let isInstalled = false
+  return retriedStep(operation, cluster, 'guestbook', 'Start the guestbook', notReady, async (api) => {
+    if (!isInstalled) await install(api)
+    isInstalled = true
+    return urlOnceReady(api)
+  })
+}
+
+export interface Guestbook {
+  url: string
+  entries: string[]
+}
+
+/** Waits until every replica responds. @throws HoldfastError `demo-failed` */
+export const readGuestbook = (operation: Operation, cluster: Cluster): Promise<Guestbook> =>
+  retriedStep(operation, cluster, 'guestbook-read', "Read the guestbook's entries", failed, async (api) => {
+    const url = await urlOnceReady(api)
+    return { url, entries: await entriesAt(url) }
+  })
+
+/**
+ * Takes a backup, deletes the guestbook's namespace, and waits until it is gone.
+ * @returns what it held; undefined, with a warning and no deletion, if its data would be lost
+ * @throws HoldfastError `demo-failed`
+ */
+export async function deleteGuestbook(
+  operation: Operation,
+  cluster: Cluster,
+): Promise<Guestbook | undefined> {
+  if (!(await withAdminApi(cluster, isVolumeRetained))) {
+    warn(
+      operation.report,
+      `The demo skips this step, because the recycle bin of ${cluster.name} does not cover the guestbook's volume. Check spec.recycleBin.`,
     )
-  }).finally(() => api.close())
+    return undefined
+  }
+  const guestbook = await readGuestbook(operation, cluster)
+  await takeBackups(operation, cluster, ['main'])
+  throwIfStopped(operation)
+  await retriedStep(
+    operation,
+    cluster,
+    'guestbook-delete',
+    `Delete namespace ${namespace}`,
+    failed,
+    async (api) => {
+      const found = await api.tryGet(paths.Namespace)
+      if (!found) return
+      if (!found.metadata?.deletionTimestamp) await api.delete(paths.Namespace)
+      throw new Error('the namespace is terminating')
+    },
+  )
+  return guestbook
+}
+
+async function isVolumeRetained(api: KubeApi): Promise<boolean> {
+  const claim = await api.get<{ spec: { volumeName: string } }>(paths.PersistentVolumeClaim)
+  const volume = await api.get<BinVolume>(`/api/v1/persistentvolumes/${claim.spec.volumeName}`)
+  return volume.spec?.persistentVolumeReclaimPolicy === 'Retain'
+}
+
+/** Shows each failed attempt as the step's progress. */
+function retriedStep<T>(
+  operation: Operation,
+  cluster: Cluster,
+  id: string,
+  title: string,
+  onTimeout: (cluster: Cluster, cause: unknown) => HoldfastError,
+  attempt: (api: KubeApi) => Promise<T>,
+): Promise<T> {
+  return withAdminApi(cluster, (api) =>
+    asStep(operation.report, id, title, (progress) => {
+      const reported = (): Promise<T> =>
+        attempt(api).catch((error: unknown) => {
+          progress(messageOf(error))
+          throw error
+        })
+      return retry(
+        reported,
+        { timeoutMs: stepTimeoutMs, everyMs: pauseMs },
+        () => operation.stop.aborted,
+      ).catch((error: unknown) => {
+        throwIfStopped(operation)
+        throw onTimeout(cluster, error)
+      })
+    }),
+  )
 }
 
 async function missingPrerequisite(cluster: Cluster): Promise<string | undefined> {
@@ -105,9 +173,19 @@ async function urlOnceReady(api: KubeApi): Promise<string> {
 const notReady = (cluster: Cluster, cause: unknown): HoldfastError =>
   new HoldfastError(
     'demo-application-not-ready',
-    `The demo application did not start in ${cluster.name} within ${startTimeoutMs / 1000} s: ${messageOf(cause)}`,
+    `The demo application did not start in ${cluster.name} within ${stepTimeoutMs / 1000} s: ${messageOf(cause)}`,
     {
       remedy: `No master was killed. Check \`holdfast --cluster ${cluster.name} kubectl get pods,events --namespace ${namespace}\`, and rerun the demo.`,
+      cause,
+    },
+  )
+
+const failed = (cluster: Cluster, cause: unknown): HoldfastError =>
+  new HoldfastError(
+    'demo-failed',
+    `The demo waited ${stepTimeoutMs / 1000} s for its application: ${messageOf(cause)}`,
+    {
+      remedy: `Check \`holdfast --cluster ${cluster.name} kubectl get pods,events --namespace ${namespace}\`.`,
       cause,
     },
   )
