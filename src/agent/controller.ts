@@ -23,15 +23,15 @@ const resyncEveryMs = 300_000
  * few minutes, because the result may depend on other things too.
  * @param essence returns the fields to keep of an object, or undefined to ignore it
  */
-export function runController<T extends KubeObject>(
+export function runController<T extends KubeObject, Kept = T>(
   { api, reportWaiting, signal }: Duty,
   resource: string,
-  work: (objects: readonly T[]) => Promise<void>,
-  essence: (object: T) => T | undefined = withoutManagedFields,
+  work: (objects: readonly Kept[]) => Promise<void>,
+  essence: (object: T) => Kept | undefined = withoutManagedFields as (object: T) => T & Kept,
 ): void {
   const report = (reason: string | undefined) => reportWaiting(resource, reason)
   const onChange = nudged(() => work([...(objects()?.values() ?? [])]), report, signal)
-  const objects = watchObjects<T>(api, `/api/v1/${resource}`, {
+  const objects = watchObjects<T, Kept>(api, `/api/v1/${resource}`, {
     essence,
     onChange,
     reportWaiting: (reason) => reportWaiting(`watching ${resource}`, reason),

@@ -28,13 +28,14 @@ const growthBytes = 2.5e6
  * V8 lets an idle heap grow for a long time before it collects garbage, and does not count the memory of closed TLS
  * connections. The agent shares its machine with a control plane, so it collects once a minute, and whenever it has
  * grown. That takes a few milliseconds.
+ * @param maxBytes a larger process is left to V8, because each collection would pause it for too long
  */
-export function collectGarbage(): void {
+export function collectGarbage(maxBytes = Number.POSITIVE_INFINITY): void {
   let last = { atMs: performance.now(), bytes: 0 }
   setInterval(() => {
     const [atMs, bytes] = [performance.now(), process.memoryUsage.rss()]
     const isDue = atMs - last.atMs >= 60_000 || bytes - last.bytes >= growthBytes
-    if (isDue) globalThis.gc?.()
+    if (isDue && bytes < maxBytes) globalThis.gc?.()
     // V8 returns the pages a moment later.
     last = isDue ? { atMs, bytes } : { ...last, bytes: Math.min(bytes, last.bytes) }
   }, 1_000).unref()

@@ -2,12 +2,15 @@ import { messageOf } from '../../base/errors.ts'
 import { adminConf, kubeletConf } from '../context.ts'
 import type { InstanceProvider } from '../instance-provider.ts'
 import { ownApi } from '../node/own-api.ts'
+import { collectGarbage } from '../program.ts'
 import { provenMachines } from '../proven-machines.ts'
 import type { WorkloadsContext, WorkloadsExtras } from './context.ts'
 import { nodeLosses, releaseDeadNodes } from './dead-nodes.ts'
 import { linkToAgent } from './link.ts'
 import { enforceNetworkPolicies } from './network-policies.ts'
 import type { Orders, Report } from './protocol.ts'
+
+const smallProcessBytes = 100e6
 
 type MachineList = Pick<InstanceProvider, 'machines'>
 
@@ -27,6 +30,7 @@ export function runWorkloads(
   extras: WorkloadsExtras,
   print: (line: string) => void,
 ): void {
+  collectGarbage(smallProcessBytes)
   let parts: Parts | undefined
   const reportWaiting = linkToAgent({
     print,

@@ -79,13 +79,18 @@ export function openTransport(connection: KubeConnection): Transport {
     const isRead = exchange.method === 'GET'
     const timeoutMs =
       exchange.timeoutMs ?? (isRead ? undefined : connection.writeTimeoutMs) ?? defaultTimeoutMs
-    const limit = AbortSignal.timeout(timeoutMs)
+    // `AbortSignal.timeout` would keep its timer after the response, which adds up in a burst of requests.
+    const timeout = new AbortController()
+    const timer = setTimeout(() => timeout.abort(), timeoutMs).unref()
+    const limit = timeout.signal
     const signal = exchange.signal ? AbortSignal.any([limit, exchange.signal]) : limit
     const where = `${exchange.method} ${connection.server}${exchange.path.split('?')[0]}`
     const lastPause = performance.now() + timeoutMs - 2 * throttled.pauseMs
     for (let attempt = 1; ; attempt += 1) {
       try {
-        return await use(await open(exchange, signal))
+        const result = await use(await open(exchange, signal))
+        clearTimeout(timer)
+        return result
       } catch (error) {
         if (error instanceof KubeApiError) {
           const hasTime = attempt < throttled.attempts && performance.now() < lastPause

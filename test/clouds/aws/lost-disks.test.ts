@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { ec2 } from '../../../src/clouds/aws/agent/ec2.ts'
-import { reportLostDisks } from '../../../src/clouds/aws/agent/lost-disks.ts'
+import { reportLostDisks, trimVolume } from '../../../src/clouds/aws/agent/lost-disks.ts'
 import { type Account, startAccount } from '../../aws-emulator/account.ts'
 
 let account: Account
@@ -25,7 +25,9 @@ test('a claim whose disk was deleted gets an event once an hour, unless EC2 may 
     (await api.createVolume({ zone: account.zones[0], sizeGib: 1, tags: { Name: token }, token })).id
   const [kept, deleted] = [await newDisk('kept'), await newDisk('deleted')]
   await account.call('ec2', 'DeleteVolume', { VolumeId: deleted })
-  const volumes = [volume('kept', kept), volume('lost', deleted), volume('new', 'vol-0123', minutes(59))]
+  const volumes = [volume('kept', kept), volume('lost', deleted), volume('new', 'vol-0123', minutes(59))].map(
+    trimVolume,
+  )
   const events: string[] = []
   const create = async (_, { reason, involvedObject }) => events.push(`${reason} ${involvedObject.name}`)
   const report = reportLostDisks(api, async () => ({ create }))

@@ -76,7 +76,7 @@ export function keepClaimFolders(duty: Duty): void {
     duty,
     'persistentvolumes',
     async (volumes) => keepFolders(await duty.api(), `/api/v1/nodes/${machineId}`, volumes),
-    (volume) => (folderOf(volume) && nodeOf(volume) === machineId ? volume : undefined),
+    only((volume) => nodeOf(volume) === machineId && folderOf(volume)),
   )
 }
 

@@ -52,18 +52,21 @@ function serve(duty: Duty): void {
       }),
     only(waitsForVolume),
   )
-  runController<PersistentVolume>(
+  runController(
     duty,
     'persistentvolumes',
     (volumes) =>
-      forEach(volumes, async (volume) => {
-        if (volume.status?.phase === 'Bound') return replaceLostFolder(duty, volume)
-        const folder = folderToDelete(volume)
-        if (folder === undefined) return
+      forEach(volumes, async ({ name, folder, isBound }) => {
+        const path = `/api/v1/persistentvolumes/${name}`
+        if (isBound) return replaceLostFolder(duty, path, folder)
         await deleteFolder(folder)
-        await (await duty.api()).delete(`/api/v1/persistentvolumes/${volume.metadata?.name}`)
+        await (await duty.api()).delete(path)
       }),
-    only(folderOf),
+    (volume: PersistentVolume) => {
+      const isBound = volume.status?.phase === 'Bound'
+      const folder = isBound ? folderOf(volume) : folderToDelete(volume)
+      return folder ? { name: volume.metadata?.name, folder, isBound } : undefined
+    },
   )
 }
 
@@ -87,12 +90,11 @@ export async function createVolume(api: KubeApi, claim: PersistentVolumeClaim, n
  * A restore can revive PVs whose directories were deleted. An empty directory lets their pods start. The PV is
  * annotated first, so that a crash cannot hide the loss.
  */
-async function replaceLostFolder(duty: Duty, volume: PersistentVolume): Promise<void> {
-  const folder = folderOf(volume)
-  if (!folder || existsSync(join(sharedFolder, folder)) || !existsSync(sharedFolder)) return
+async function replaceLostFolder(duty: Duty, path: string, folder: string): Promise<void> {
+  if (existsSync(join(sharedFolder, folder)) || !existsSync(sharedFolder)) return
   const api = await duty.api()
   const annotations = { [dataLost]: new Date().toISOString() }
-  await api.patch(`/api/v1/persistentvolumes/${volume.metadata?.name}`, { metadata: { annotations } })
+  const volume = await api.patch<PersistentVolume>(path, { metadata: { annotations } })
   await createFolder(join(sharedFolder, folder))
   await reportLostData(api, volume)
 }

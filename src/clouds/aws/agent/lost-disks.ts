@@ -11,6 +11,18 @@ const checkEveryMs = 60 * 60_000
 /** EC2's limit. */
 const valuesPerFilter = 200
 
+/** The fields that `reportLostDisks` reads. */
+export function trimVolume(volume: PersistentVolume): PersistentVolume | undefined {
+  const { metadata: { annotations, creationTimestamp } = {}, spec, status } = volume
+  if (!diskOf(volume) || status?.phase !== 'Bound') return undefined
+  const { namespace, name, uid } = spec?.claimRef ?? {}
+  return {
+    metadata: { annotations, creationTimestamp },
+    spec: { claimRef: { namespace, name, uid }, csi: { volumeHandle: diskOf(volume) } },
+    status: { phase: status.phase },
+  } as PersistentVolume
+}
+
 /**
  * A restore can bring back PersistentVolumes whose EBS volumes were deleted. This records an event on their PVCs.
  * @returns a function to call with all PersistentVolumes. It checks each EBS volume once an hour.

@@ -11,7 +11,7 @@ import { storage as ebsStorage } from '../addons/storage.ts'
 import { agentSettingsFormat, settingsFile } from '../user-data.ts'
 import { ec2 } from './ec2.ts'
 import { awsInstanceProvider } from './instance-provider.ts'
-import { reportLostDisks } from './lost-disks.ts'
+import { reportLostDisks, trimVolume } from './lost-disks.ts'
 import { instanceMetadata } from './metadata.ts'
 import { registryCredentials } from './registry.ts'
 
@@ -20,7 +20,12 @@ function watchDisks(duty: Duty): void {
   const { credentials } = instanceMetadata()
   const client = awsClient({ region, credentials, endpoint: process.env['AWS_ENDPOINT_URL'] })
   const report = reportLostDisks(ec2(client), duty.api)
-  runController<PersistentVolume>(duty, 'persistentvolumes', (volumes) => report(volumes, Date.now()))
+  runController<PersistentVolume>(
+    duty,
+    'persistentvolumes',
+    (volumes) => report(volumes, Date.now()),
+    trimVolume,
+  )
 }
 
 const storage = { ...ebsStorage, serve: watchDisks }
