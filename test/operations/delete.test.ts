@@ -1,11 +1,14 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
+import { serveApi } from '../../bench/stand-in-api.ts'
+import { folderOf, volumeFor } from '../../src/agent/addons/storage/volumes.ts'
 import { HoldfastError } from '../../src/base/errors.ts'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
-import { deleteCluster, planDeletion } from '../../src/operations/cluster/delete.ts'
+import { deleteCluster, deletionWarnings, planDeletion } from '../../src/operations/cluster/delete.ts'
 import { writeDeclared } from '../../src/operations/cluster/replace.ts'
 import { readDeclared } from '../../src/state/declared.ts'
+import { readKubeconfig } from '../../src/state/pki/kubeconfig.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { type LockOutcome, openLock } from '../../src/state/store/lock.ts'
 import { declare, givePki, type TestOperation, testOperation } from './support.ts'
@@ -31,6 +34,38 @@ test('takes everything away and leaves nothing in the store', async () => {
 
   expect(setup.cloud.inventory).toEqual({ groups: [], machines: [], volumes: [] })
   expect(await setup.operation.store.list('')).toEqual([])
+})
+
+test.each([
+  ['names the volumes that it leaves', 'running', 200, /shop\/left.*recycle-bin empty/],
+  ['warns if the API fails', 'running', 500, /cannot read the recycle bin/],
+  ['warns if no master runs', 'stopped', 200, /cannot read the recycle bin/],
+])('with a recycle bin, %s', async (_, state, status, warning) => {
+  const { operation, cloud } = setup
+  const items = ['own', 'left'].map((name) => {
+    const { metadata, spec } = volumeFor(
+      { metadata: { namespace: 'shop', name, uid: crypto.randomUUID() } },
+      'Retain',
+    )
+    return { metadata: { ...metadata, labels: { 'holdfast.dev/recycle-bin': '72h' } }, spec }
+  })
+  const file = `${operation.kubeconfig.files[0]}-api`
+  onTestFinished(
+    await serveApi((_, response) => response.writeHead(status).end(JSON.stringify({ items })), file),
+  )
+  const { server, ca: caPem } = await readKubeconfig(file)
+  operation.controlPlaneProvider = async () => ({
+    open: () => ({ administrator: () => ({ server, caPem }) }),
+  })
+  const genesis = { uuid: 'u', generation: 1, attempt: 1, phase: 'formed', founders: [] }
+  await operation.store.put(keys.genesis('try', 'main'), JSON.stringify(genesis))
+  cloud.inventory.machines = [{ id: 'm', role: 'master', state }]
+  cloud.inventory.claims = [{ id: folderOf(items[0]) }]
+
+  const said = JSON.stringify(await deletionWarnings(operation, 'try', {}))
+
+  expect(said).toMatch(warning)
+  expect(said).not.toContain('shop/own')
 })
 
 test('leaves the lock alone that another operation has by then', async () => {

@@ -10,7 +10,7 @@ import {
   summarizeClaim,
 } from '../../core/plan/recycle-bin.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
-import { changeVolume } from '../../kube/api/recycle-bin.ts'
+import { changeVolume, readSharedVolumes } from '../../kube/api/recycle-bin.ts'
 import { binRetentionOf } from '../../spec/recycle-bin.ts'
 import { type Duty, forEach, nudged } from '../controller.ts'
 import { watchObjects } from '../object-watch.ts'
@@ -105,22 +105,23 @@ function serve({ api, context, reportWaiting, signal }: Duty): void {
   async function reconcile(): Promise<void> {
     retention = declaredRetention()
     dueMs = Date.now() + resyncEveryMs
-    await forEach(
-      changes(),
-      async ([volume, action]) => void (await changeVolume(await api(), volume, action)),
-    )
+    let shared: ReturnType<typeof readSharedVolumes> | undefined
+    await forEach(volumes()?.values() ?? [], async (volume) => {
+      dueMs = Math.min(dueMs, deadlineOf(volume, Date.parse) ?? dueMs)
+      let action = decide(volume)
+      if (action?.kind === 'expire') {
+        shared ??= readSharedVolumes(await api())
+        action = decide(volume, (await shared).has(volume.metadata?.name))
+      }
+      if (action) await changeVolume(await api(), volume, action)
+    })
   }
 
-  /** Lazy, so that each decision uses the newest facts. */
-  function* changes(): Generator<[BinVolume, BinAction]> {
-    for (const volume of volumes()?.values() ?? []) {
-      const [known, classes] = [claims(), excludedClasses()]
-      if (!known || !classes || signal.aborted) return
-      const claim = claimStateOf(volume, known, classes)
-      const action = decideVolume(volume, { retention, claim, nowMs: Date.now(), parseTime: Date.parse })
-      dueMs = Math.min(dueMs, deadlineOf(volume, Date.parse) ?? dueMs)
-      if (action) yield [volume, action]
-    }
+  function decide(volume: BinVolume, isShared = false): BinAction | undefined {
+    const [known, classes] = [claims(), excludedClasses()]
+    if (!known || !classes || signal.aborted) return undefined
+    const claim = claimStateOf(volume, known, classes)
+    return decideVolume(volume, { retention, claim, isShared, nowMs: Date.now(), parseTime: Date.parse })
   }
 
   const timer = setInterval(() => {

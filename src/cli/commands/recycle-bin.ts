@@ -82,7 +82,10 @@ async function empty(cli: Cli, cluster: string, options: BinOptions): Promise<vo
   ]
   const lines = [
     ...(volumes.length > 0 ? deleted : []),
-    ...skipped.map(({ name, claim }) => `Kept ${name}: it has just changed, or ${claim} is being restored.`),
+    ...skipped.map(
+      ({ name, claim }) =>
+        `Kept ${name}: it has just changed, another PV uses its storage, or ${claim} is being restored.`,
+    ),
   ]
   printResult(
     cli,

@@ -37,7 +37,7 @@ export const recycleBinCheck: ApiCheck = {
     const findings = [
       ...finding(
         await fullNodes(context, held),
-        (names) => `it holds volumes on nearly full disks: ${names}. Free space with ${empty}`,
+        (names) => `it holds volumes on disks that may fill up: ${names}. Free space with ${empty}`,
       ),
       ...finding(
         reserved.map(claimNameOf),
@@ -90,7 +90,8 @@ async function unprotected(
 
 async function fullNodes(context: ApiContext, held: readonly PersistentVolume[]): Promise<string[]> {
   if (held.length === 0) return []
-  const nodes = await context.nodes()
+  // Other checks report the nodes that are down.
+  const nodes = (await context.nodes()).filter((node) => isTrue(node, 'Ready'))
   const labels = new Map(nodes.map(({ metadata }) => [metadata?.name ?? '', metadata?.labels ?? {}]))
   // If several nodes share a directory, one of them can speak for its disk.
   const holders = new Set(
@@ -105,10 +106,10 @@ async function fullNodes(context: ApiContext, held: readonly PersistentVolume[])
     const name = node.metadata?.name ?? ''
     if (!holders.has(name)) return []
     if (isTrue(node, 'DiskPressure')) return [`${name} (DiskPressure)`]
-    // Other checks report an unreachable kubelet.
     const stats = await context.kubeletStats(name).catch(() => undefined)
     const { availableBytes, capacityBytes } = stats?.node?.fs ?? {}
     const percent = Math.round(100 * (1 - Number(availableBytes) / Number(capacityBytes)))
+    if (Number.isNaN(percent)) return [`${name} (usage unknown)`]
     return percent >= fullPercent ? [`${name} (${percent}%)`] : []
   })
   return (await Promise.all(found)).flat()

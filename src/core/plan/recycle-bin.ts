@@ -76,12 +76,12 @@ export const optsOut = ({ metadata }: Maybe<{ metadata: Metadata }>): boolean =>
   [metadata?.labels, metadata?.annotations].some((values) => values?.[recycleBinKey] === 'false')
 
 /**
- * An ephemeral volume's PVC is named POD-VOLUME. The owner alone proves nothing: a StatefulSet that scales down with
- * `whenScaled: Delete` also makes the pod the owner, of a PVC named TEMPLATE-POD.
+ * A pod owns the PVCs of its ephemeral volumes, and scratch space such as CDI's. But a StatefulSet that scales down
+ * with `whenScaled: Delete` also makes the pod the owner, of a PVC named TEMPLATE-POD.
  */
 const isEphemeral = ({ metadata }: Maybe<{ metadata: Metadata }>): boolean =>
   (metadata?.ownerReferences ?? []).some(
-    ({ kind, name }) => kind === 'Pod' && metadata?.name?.startsWith(`${name}-`),
+    ({ kind, name }) => kind === 'Pod' && !metadata?.name?.endsWith(`-${name}`),
   )
 
 type ClaimSummary = Maybe<{ uid: string; isExcluded: boolean }>
@@ -112,6 +112,8 @@ export interface BinSituation {
   retention: string | undefined
   /** The PVC with the UID in `claimRef`. It is `excluded` if it is ephemeral, or if it or its class opts out. */
   claim: 'included' | 'excluded' | 'missing'
+  /** Whether another PV refers to the same storage. */
+  isShared?: boolean
   nowMs: number
   parseTime: ParseTime
 }
@@ -139,7 +141,7 @@ export function decideVolume(volume: BinVolume, situation: BinSituation): BinAct
 /** No change of the cluster spec and no opt-out brings a deadline forward. */
 function decideReleased(
   volume: BinVolume,
-  { retention, nowMs, parseTime }: BinSituation,
+  { retention, isShared, nowMs, parseTime }: BinSituation,
 ): BinAction | undefined {
   const keptMs = durationMs(markOf(volume) ?? '')
   if (retention && durationMs(retention) > keptMs) return { kind: 'mark', retention }
@@ -150,6 +152,7 @@ function decideReleased(
   // It was postponed by a clock that has since been set back.
   if (isPostponed && deadlineMs > postpone.toMs + missedAfterMs) return postpone
   if (nowMs < deadlineMs) return undefined
+  if (isShared) return postpone
   // A missed deadline may mean that a clock jumped, or that etcd was restored to a time before the volume was rescued.
   return nowMs - deadlineMs > missedAfterMs && !isPostponed ? postpone : { kind: 'expire' }
 }

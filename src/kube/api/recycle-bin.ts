@@ -3,6 +3,7 @@ import { timestamp } from '../../base/time-limit.ts'
 import {
   type BinAction,
   type BinVolume,
+  isInBin,
   isMarked,
   postponedKey,
   recycleBinKey,
@@ -17,6 +18,31 @@ export const readMarkedVolumes = (api: Pick<KubeApi, 'each'>): Promise<Persisten
   collect(api, `${volumes}?labelSelector=${recycleBinKey}`, (volume: PersistentVolume) =>
     isMarked(volume) ? [volume] : [],
   )
+
+/**
+ * The names of the volumes in the bin whose storage a PV outside it refers to. The usual way to reuse a retained
+ * volume is to create a new PV for it, and expiring the old one would delete the new one's data.
+ */
+export async function readSharedVolumes(api: Pick<KubeApi, 'each'>): Promise<Set<string | undefined>> {
+  const inUse = new Set<string>()
+  const held = await collect(api, volumes, (volume: PersistentVolume) => {
+    const storage = storageOf(volume)
+    if (!storage) return []
+    if (isInBin(volume)) return [{ name: volume.metadata?.name, storage }]
+    inUse.add(storage)
+    return []
+  })
+  return new Set(held.filter(({ storage }) => inUse.has(storage)).map(({ name }) => name))
+}
+
+function storageOf({ spec: { csi, nfs, local, hostPath, nodeAffinity } = {} }: PersistentVolume) {
+  if (csi) return `${csi.driver} ${csi.volumeHandle}`
+  if (nfs) return `${nfs.server}:${nfs.path}`
+  const path = (local ?? hostPath)?.path
+  const terms = nodeAffinity?.required?.nodeSelectorTerms ?? []
+  const nodes = terms.flatMap(({ matchExpressions = [] }) => matchExpressions.map(({ values }) => values))
+  return path && [path, ...nodes].join(' ')
+}
 
 /** @returns false, and changes nothing, if the volume has changed since it was read, or would expire while claimed */
 export async function changeVolume(api: KubeApi, volume: BinVolume, action: BinAction): Promise<boolean> {

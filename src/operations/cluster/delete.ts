@@ -19,7 +19,7 @@ import { type Cluster, clusterOf, type Operation } from '../operation.ts'
 import { deleteRecords } from '../records.ts'
 import { type Act, runSteps } from '../run-steps.ts'
 import { lossWarnings } from './losses.ts'
-import { leftoverWarnings } from './recycle-bin.ts'
+import { leftoverWarnings, unreadBinWarning } from './recycle-bin.ts'
 
 /** More rounds than any deletion needs. Machines that were just starting are found in the next round. */
 const rounds = 5
@@ -68,19 +68,26 @@ export async function deletionWarnings(
 async function binWarnings(
   { store }: Operation,
   cluster: Cluster,
-  { endpoint, machines, claims = [] }: Inventory,
+  { machines, claims = [] }: Inventory,
 ): Promise<Problem[]> {
-  const isUp = endpoint && machines.some(({ role, state }) => role === 'master' && state === 'running')
-  if (!isUp || !cluster.declaration.cluster.spec.recycleBin) return []
+  if (!cluster.declaration.cluster.spec.recycleBin) return []
   const genesis = await readGenesis(store, cluster.name, 'main').catch(() => undefined)
   if (genesis?.phase !== 'formed') return []
   const remedy = `If the storage outlives the machines, first run \`holdfast recycle-bin empty ${cluster.name}\`.`
+  const unread = (reason: unknown): Problem[] => [
+    unreadBinWarning(
+      reason,
+      'If you use storage other than the `storage` add-on, check it for leftover volumes.',
+    ),
+  ]
+  if (!machines.some(({ role, state }) => role === 'master' && state === 'running'))
+    return unread('no master is running')
   const deleted = claims.map(({ id }) => id)
   const read = async (api: KubeApi): Promise<Problem[]> => {
     await api.rawGet('/version', { timeoutMs: answerTimeoutMs })
     return leftoverWarnings(api, remedy, deleted)
   }
-  return withAdminApi(cluster, read).catch(() => [])
+  return withAdminApi(cluster, read).catch(unread)
 }
 
 async function deletionSteps(

@@ -1,14 +1,14 @@
 import { recycleBinPolicy } from '../../agent/addons/recycle-bin.ts'
 import { diskOf, folderOf } from '../../agent/addons/storage/volumes.ts'
 import { pathOf } from '../../agent/installed/manifest.ts'
-import { InvalidInputError, interrupted, type Problem, warning } from '../../base/errors.ts'
+import { InvalidInputError, interrupted, messageOf, type Problem, warning } from '../../base/errors.ts'
 import { mapLimit } from '../../base/pool.ts'
 import { timestamp } from '../../base/time-limit.ts'
 import { describeLoss } from '../../core/plan/data-loss.ts'
 import { claimNameOf, deadlineOf, isInBin, recycleBinKey } from '../../core/plan/recycle-bin.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { PersistentVolume } from '../../kube/api/objects.ts'
-import { changeVolume, readMarkedVolumes } from '../../kube/api/recycle-bin.ts'
+import { changeVolume, readMarkedVolumes, readSharedVolumes } from '../../kube/api/recycle-bin.ts'
 
 export interface RecycledVolume {
   name: string
@@ -61,7 +61,7 @@ export const listBin = async (api: KubeApi, selection: BinSelection): Promise<Re
   (await readBin(api, selection)).map(summarize)
 
 /**
- * Expires volumes now, so that their provisioners delete them. Skips any that change meanwhile or are being restored.
+ * Expires volumes now, so that their provisioners delete them. Skips any that change meanwhile or are in use again.
  * @throws InvalidInputError if the selected volume is not in the bin
  */
 export async function emptyBin(
@@ -70,9 +70,10 @@ export async function emptyBin(
   stop?: AbortSignal,
 ): Promise<Record<'volumes' | 'skipped', RecycledVolume[]>> {
   const found = await readBin(api, selection)
+  const shared = await readSharedVolumes(api)
   const isDone = await mapLimit(found, writesAtOnce, async (volume) => {
     if (stop?.aborted) throw interrupted('`holdfast recycle-bin list` shows the remaining volumes.')
-    return changeVolume(api, volume, { kind: 'expire' })
+    return !shared.has(volume.metadata?.name) && changeVolume(api, volume, { kind: 'expire' })
   })
   const those = (done: boolean) => found.filter((_, index) => isDone[index] === done).map(summarize)
   return { volumes: those(true), skipped: those(false) }
@@ -101,6 +102,13 @@ export async function leftoverWarnings(
     ),
   ]
 }
+
+export const unreadBinWarning = (reason: unknown, remedy: string): Problem =>
+  warning(
+    'data',
+    `cannot read the recycle bin, whose volumes will no longer expire: ${messageOf(reason)}`,
+    remedy,
+  )
 
 /** For a cluster that Holdfast no longer manages. */
 export const howToUnmark = `find the volumes with \`kubectl get pv -l '${recycleBinKey},${recycleBinKey}!=false'\` and set their reclaim policy to Delete`

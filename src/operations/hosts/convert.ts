@@ -167,7 +167,9 @@ async function undoFirst(
     return shown
   })
   const undone = await openCluster(operation, cluster)
-  await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true })
-  if (undone.declaration.cluster.spec.recycleBin) await releaseBin(operation, undone)
+  await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true }).finally(
+    // The agents are gone even if the cluster is unhealthy.
+    () => undone.declaration.cluster.spec.recycleBin && releaseBin(operation, undone),
+  )
   return done
 }

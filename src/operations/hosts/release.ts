@@ -1,4 +1,4 @@
-import { HoldfastError, messageOf, messageWithRemedy, type Problem, warning } from '../../base/errors.ts'
+import { HoldfastError, messageOf, messageWithRemedy, type Problem } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import { releaseHost } from '../../control-plane/kubeadm/steps/start-agents.ts'
 import { healingOf } from '../../spec/healing.ts'
@@ -9,7 +9,7 @@ import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 import { readDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
-import { howToUnmark, leftoverWarnings, removeBin } from '../cluster/recycle-bin.ts'
+import { howToUnmark, leftoverWarnings, removeBin, unreadBinWarning } from '../cluster/recycle-bin.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
 import { type Cluster, clusterOf, type Operation, openCluster } from '../operation.ts'
 import { deleteRecords } from '../records.ts'
@@ -59,11 +59,7 @@ export const releaseBin = ({ report }: Operation, cluster: Cluster): Promise<voi
 export function binWarnings(cluster: Cluster): Promise<Problem[]> {
   const remedy = `Run \`holdfast recycle-bin empty ${cluster.name}\` first. To delete them later, ${howToUnmark}.`
   return withAdminApi(cluster, (api) => leftoverWarnings(api, remedy)).catch((error: unknown) => [
-    warning(
-      'data',
-      `cannot read the recycle bin, whose volumes will no longer expire: ${messageOf(error)}`,
-      remedy,
-    ),
+    unreadBinWarning(error, remedy),
   ])
 }
 

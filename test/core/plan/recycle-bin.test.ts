@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { volumeFor } from '../../../src/agent/addons/storage/volumes.ts'
 import { nodeLosses } from '../../../src/agent/workloads/dead-nodes.ts'
 import { recycleBinCheck } from '../../../src/control-plane/checks/recycle-bin.ts'
 import { dataLoss } from '../../../src/core/plan/data-loss.ts'
@@ -71,6 +72,7 @@ test.each([
   ['with a longer retention', { at: -72 }, { retention: '96h' }, 'mark'],
   ['already being deleted', unmarked, {}, undefined],
   ['with a malformed mark', { at: -72, mark: 'keep' }, {}, undefined],
+  ['whose storage another PV uses', { at: -500, postponed: -5 }, { isShared: true }, 'postpone'],
   ['being restored', { at: -72, uid: '' }, {}, undefined],
   ['being bound', { at: -72 }, { claim: 'included' }, undefined],
   ['left by a killed restore', { at: -72, uid: '', phase: 'Available' }, {}, undefined],
@@ -88,11 +90,11 @@ test('a clock that jumps ahead and back neither deletes a volume nor keeps it fo
   expect(decide({ postponed: 9024 })).toEqual({ kind: 'postpone', toMs: inHours(24) })
 })
 
-test("an ephemeral volume's PVC is excluded, but not that of a StatefulSet that scales down", () => {
+test("a pod's own PVC is excluded, but not that of a StatefulSet that scales down", () => {
   const isExcluded = (name: string) =>
     summarizeClaim({ metadata: { name, ownerReferences: [{ kind: 'Pod', name: 'db-1' }] } }).isExcluded
 
-  expect([isExcluded('db-1-scratch'), isExcluded('data-db-1')]).toEqual([true, false])
+  expect(['db-1-tmp', 'disk-scratch', 'data-db-1'].map(isExcluded)).toEqual([true, true, false])
 })
 
 test('a plan names local volumes in the bin, but only one that is being restored prevents a repair', async () => {
@@ -112,6 +114,7 @@ test('a plan names local volumes in the bin, but only one that is being restored
 test.each([
   ['a disk with space', {}, 50, undefined],
   ['a full disk', {}, 10, 'warning'],
+  ['a disk of unknown size', {}, undefined, 'warning'],
   ['a full disk and an empty bin', { phase: 'Bound' }, 10, undefined],
   ['an unfinished restore', { phase: 'Available', uid: '' }, 50, 'warning'],
   ['a missed deadline', { at: -80 }, 50, 'warning'],
@@ -124,9 +127,29 @@ test.each([
   const found = await recycleBinCheck.run({
     declaration: { cluster: { spec: { recycleBin: {} } } },
     objects: async (path: string) => lists[path.split('/').at(-1)] ?? [],
-    nodes: async () => [{ metadata: { name: 'a' } }],
+    nodes: async () => [
+      { metadata: { name: 'a' }, status: { conditions: [{ type: 'Ready', status: 'True' }] } },
+    ],
     kubeletStats: async () => ({ node: { fs: { availableBytes, capacityBytes: 100 } } }),
   } as never)
 
   expect([found.ok, found.note]).toEqual([true, note])
+})
+
+test('validate asks a Ready node about the disk that all local machines share', async () => {
+  const { spec } = volumeFor({ metadata: { uid: 'u' } }, 'Retain')
+  const node = (name: string, status: string) => ({
+    metadata: { name, labels: { 'kubernetes.io/os': 'linux' } },
+    status: { conditions: [{ type: 'Ready', status }] },
+  })
+
+  const found = await recycleBinCheck.run({
+    declaration: { cluster: { spec: { recycleBin: {} } } },
+    objects: async () => [{ ...volume(), spec }],
+    nodes: async () => [node('down', 'Unknown'), node('up', 'True')],
+    kubeletStats: async (name: string) =>
+      name === 'up' ? { node: { fs: { availableBytes: 5, capacityBytes: 100 } } } : Promise.reject(),
+  } as never)
+
+  expect(JSON.stringify(found)).toContain('up (95%)')
 })

@@ -182,6 +182,26 @@ test('a long-missed deadline is postponed, and emptying includes what a killed r
   for (const name of ['old', 'reserved']) await becomes(name, 'Released Delete')
 })
 
+test('a volume does not expire while another PV refers to its storage', async () => {
+  await provision('moved').then(() => release('moved'))
+  const { claimRef: _, ...copy } = (await read('moved')).spec
+  await live.api.create(volumes, { metadata: { name: 'copy' }, spec: copy })
+
+  await live.api.patch(`${volumes}/moved/status`, {
+    status: { lastPhaseTransitionTime: timestamp(Date.now() - 72 * 3_600_000) },
+  })
+
+  await expect
+    .poll(async () => (await read('moved')).metadata.annotations[postponedKey], { timeout: 10_000 })
+    .toBeDefined()
+  expect((await emptyBin(live.api, { volume: 'moved' })).skipped).toHaveLength(1)
+  await becomes('moved', 'Released Retain 72h')
+  await live.api.delete(`${volumes}/copy`)
+  await expect.poll(() => live.api.tryGet(`${volumes}/copy`), { timeout }).toBeUndefined()
+  await emptyBin(live.api, { volume: 'moved' })
+  await becomes('moved', 'Released Delete')
+})
+
 test('turning it off unmarks volumes in use, and the others expire on schedule', async () => {
   await provision('long').then(() => release('long'))
   spec.recycleBin = { retention: '6s' }

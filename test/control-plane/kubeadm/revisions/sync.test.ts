@@ -6,7 +6,7 @@ import { settingsFormat } from '../../../../src/control-plane/kubeadm/host/setti
 import { readCopy, writeCopy } from '../../../../src/control-plane/kubeadm/revisions/copies.ts'
 import { hostRevisions } from '../../../../src/control-plane/kubeadm/revisions/revisions.ts'
 import { resetSpec } from '../../../../src/control-plane/kubeadm/revisions/sync.ts'
-import { fetchCluster, syncCluster } from '../../../../src/operations/hosts/sync.ts'
+import { defaultRecycleBin, fetchCluster, syncCluster } from '../../../../src/operations/hosts/sync.ts'
 import { clusterWithDefaults } from '../../../../src/spec/defaults.ts'
 import { writeCluster } from '../../../../src/spec/write.ts'
 import { readDeclared } from '../../../../src/state/declared.ts'
@@ -102,6 +102,18 @@ beforeEach(async () => {
   first = workstation()
   second = workstation()
   for (const { store } of [first, second]) await store.put(keys.backupKey('shop'), 'a shared key')
+})
+
+test('`create` adds a recycle bin only if the hosts run no cluster yet', async () => {
+  const bin = () => defaultRecycleBin(second.operation, specOf('second'))
+  expect(await bin()).toBeUndefined()
+
+  await resetSpec(first.store, specOf('first', { recycleBin: { retention: '1h' } }), undefined)
+  await first.update()
+  expect(await bin()).toEqual({ retention: '1h' })
+
+  for (const host of Object.values(hosts)) host.write(caFile, '')
+  expect(await bin()).toMatchObject({ enabled: true })
 })
 
 describe('two workstations at revision 1', () => {
