@@ -30,7 +30,7 @@ const growthBytes = 2.5e6
  * grown. That takes a few milliseconds.
  * @param maxBytes a larger process is left to V8, because each collection would pause it for too long
  */
-export function collectGarbage(maxBytes = Number.POSITIVE_INFINITY): void {
+export function collectGarbage({ maxBytes = Number.POSITIVE_INFINITY, checkEveryMs = 1_000 } = {}): void {
   let last = { atMs: performance.now(), bytes: 0 }
   setInterval(() => {
     const [atMs, bytes] = [performance.now(), process.memoryUsage.rss()]
@@ -38,7 +38,7 @@ export function collectGarbage(maxBytes = Number.POSITIVE_INFINITY): void {
     if (isDue && bytes < maxBytes) globalThis.gc?.()
     // V8 returns the pages a moment later.
     last = isDue ? { atMs, bytes } : { ...last, bytes: Math.min(bytes, last.bytes) }
-  }, 1_000).unref()
+  }, checkEveryMs).unref()
 }
 
 /** Runs the agent with the task given as its first argument, if any. */

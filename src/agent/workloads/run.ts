@@ -10,7 +10,8 @@ import { linkToAgent } from './link.ts'
 import { enforceNetworkPolicies } from './network-policies.ts'
 import type { Orders, Report } from './protocol.ts'
 
-const smallProcessBytes = 100e6
+/** A list can leave 10 MB of garbage within a second. */
+const garbageCollection = { maxBytes: 100e6, checkEveryMs: 200 }
 
 type MachineList = Pick<InstanceProvider, 'machines'>
 
@@ -30,7 +31,7 @@ export function runWorkloads(
   extras: WorkloadsExtras,
   print: (line: string) => void,
 ): void {
-  collectGarbage(smallProcessBytes)
+  collectGarbage(garbageCollection)
   let parts: Parts | undefined
   const reportWaiting = linkToAgent({
     print,
