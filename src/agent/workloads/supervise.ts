@@ -146,8 +146,14 @@ const unit = 'holdfast-workloads.service'
 /** Empty after a boot, so that only the agent starts the process. systemd reads a new unit without a reload. */
 const unitFolder = '/run/systemd/system'
 
-/** V8's mid-tier compiler costs about 10 MB, and computes policies only about 4% faster. */
-export const workloadsNodeFlags = ['--optimize-for-size', '--no-maglev', '--expose-gc', '--v8-pool-size=1']
+/** Each of V8's optimizing compilers costs about 10 MB. Only the top tier runs, and only on very hot code. */
+export const workloadsNodeFlags = [
+  '--optimize-for-size',
+  '--no-maglev',
+  '--invocation-count-for-turbofan=30000',
+  '--expose-gc',
+  '--v8-pool-size=1',
+]
 
 /**
  * How systemd runs the workloads process. Its heap may grow to a quarter of the machine's memory. When memory runs out,
