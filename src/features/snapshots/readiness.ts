@@ -151,7 +151,7 @@ const about = (name: string, cause: Cause | undefined): Cause[] =>
 function whyNotRunning(workload: AnyObject, now: Observed): Cause | undefined {
   const causes = podsOf(workload, now.pods)
     .filter((pod) => !isReady(pod))
-    .flatMap((pod) => about(nameOf(pod), whyPodUnready(pod, now)))
+    .flatMap((pod) => about(nameOf(pod), withRollbackHint(whyPodUnready(pod, now), pod, workload)))
   // A pod that is still starting may be all that the workload needs.
   return (
     causes.find(({ state }) => state === 'starting') ??
@@ -159,6 +159,16 @@ function whyNotRunning(workload: AnyObject, now: Observed): Cause | undefined {
     causeOf(conditionOf(workload, 'ReplicaFailure')) ??
     warningOf(workload, now)
   )
+}
+
+/** A StatefulSet's rollout waits for an unready pod, even if the template that broke it has been reverted. */
+function withRollbackHint(cause: Cause, { metadata }: AnyObject, workload: AnyObject): Cause {
+  const isOutdated =
+    typeOf(workload) === 'statefulset.apps' &&
+    !valueAt(workload, ['spec', 'updateStrategy', 'rollingUpdate', 'partition']) &&
+    metadata.labels?.['controller-revision-hash'] !== workload.status?.['updateRevision']
+  const hint = `It still uses the previous template. Replace it with \`kubectl delete pod ${metadata.name} -n ${metadata.namespace}\``
+  return isOutdated ? { ...cause, reason: `${cause.reason}. ${hint}` } : cause
 }
 
 type ContainerState = Partial<
