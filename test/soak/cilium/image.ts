@@ -1,11 +1,10 @@
-import { copyFileSync, cpSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { copyFileSync, cpSync, mkdirSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { execa } from 'execa'
-import { architecture } from '../../../src/assets/architecture.ts'
 import { type GoBuild, goBuild, goIngredients } from '../../../src/assets/go-build.ts'
 import { debianRootRecipe } from '../../../src/assets/machine-root.ts'
 import type { Recipe } from '../../../src/assets/recipe.ts'
-import { sha256OfFile } from '../../../src/base/exec/local.ts'
+import { writeFolderImage } from '../../e2e/support/folder-image.ts'
 import { folderOf } from '../charts/support.ts'
 
 /** Test machines reach no registry, so Cilium is built from its Go module, which also has the chart and the BPF sources. */
@@ -84,28 +83,13 @@ async function install(root: string): Promise<void> {
 /** Compilers and headers for other targets, which would double the image. */
 const unused = ['./usr/lib/gcc', './usr/include', '*.a']
 
-/** Writes one image for agent and operator, in the format of `docker save`. */
+/** Writes one image for agent and operator. */
 export async function writeCiliumImage(dir: string): Promise<string> {
   const own = join(dir, 'own')
   mkdirSync(own, { recursive: true })
   await install(own)
   const layers = { 'debian.tar': await folderOf(rootRecipe), 'cilium.tar': own }
-  const digests: string[] = []
-  for (const [name, from] of Object.entries(layers)) {
-    await execa('tar', ['-cf', join(dir, name), ...unused.map((one) => `--exclude=${one}`), '-C', from, '.'])
-    digests.push(`sha256:${await sha256OfFile(join(dir, name))}`)
-  }
-  const config = {
-    architecture: architecture(),
-    os: 'linux',
-    config: { Env: ['PATH=/usr/sbin:/usr/bin:/sbin:/bin'] },
-    rootfs: { type: 'layers', diff_ids: digests },
-  }
-  const manifest = [{ Config: 'config.json', RepoTags: [reference], Layers: Object.keys(layers) }]
-  writeFileSync(join(dir, 'config.json'), JSON.stringify(config))
-  writeFileSync(join(dir, 'manifest.json'), JSON.stringify(manifest))
-  const members = ['manifest.json', 'config.json', ...Object.keys(layers)]
-  await execa('tar', ['-cf', 'image.tar', '--remove-files', ...members], { cwd: dir })
+  const image = await writeFolderImage(dir, reference, layers, unused)
   rmSync(own, { recursive: true })
-  return join(dir, 'image.tar')
+  return image
 }
