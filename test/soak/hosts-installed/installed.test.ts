@@ -1,3 +1,5 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { beforeAll, expect, test } from 'vitest'
 import { kubernetes } from '../../../src/base/constants.ts'
@@ -130,4 +132,50 @@ test('kube-proxy stays away once its key is removed from the record', async () =
 
   await eventually('CoreDNS is back', 60_000, () => read('deployment/coredns'))
   expect(await system('get', 'daemonsets', '--output=name')).not.toContain('kube-proxy')
+})
+
+test('the recycle bin is turned off and on, and a release restores the policies without deleting data', async () => {
+  const declare = async (recycleBin: object): Promise<string> => {
+    const [{ cluster }] = JSON.parse(await run(['get', 'cluster', 'farm', '-o', 'json']))
+    const file = join(bed.computer, 'bin.yaml')
+    await writeFile(file, JSON.stringify({ ...cluster, spec: { ...cluster.spec, recycleBin } }))
+    const plan = await run(['replace', '-f', file])
+    await run(['update', 'cluster', 'farm', '--yes'])
+    return plan
+  }
+  const becomes = (name: string, state: string) =>
+    eventually(`${name} is ${state}`, 90_000, async () => {
+      const { spec, status } = await read(`pv/${name}`)
+      expect(`${status.phase} ${spec.persistentVolumeReclaimPolicy}`).toBe(state)
+    })
+  const [common, size] = [{ accessModes: ['ReadWriteOnce'], storageClassName: '' }, { storage: '1Gi' }]
+  for (const name of ['used', 'deleted']) {
+    await ensure(target, '/api/v1/persistentvolumes', {
+      metadata: { name },
+      spec: {
+        ...common,
+        capacity: size,
+        csi: { driver: 'disks.example.com', volumeHandle: name },
+        persistentVolumeReclaimPolicy: 'Delete',
+      },
+    })
+    await ensure(target, '/api/v1/namespaces/kube-system/persistentvolumeclaims', {
+      metadata: { name },
+      spec: { ...common, volumeName: name, resources: { requests: size } },
+    })
+    await becomes(name, 'Bound Retain')
+  }
+  await system('delete', 'pvc/deleted')
+  await becomes('deleted', 'Released Retain')
+
+  await declare({ enabled: false })
+  await becomes('used', 'Bound Delete')
+  expect(await declare({ retention: '96h' })).toContain('96h')
+  await becomes('used', 'Bound Retain')
+  expect(await run(['recycle-bin', 'list', 'farm'])).toContain('kube-system/deleted')
+  expect(await run(['host', 'release', 'farm', '--dry-run'])).toContain('kube-system/deleted')
+  await run(['host', 'release', 'farm', '--yes'])
+
+  await becomes('used', 'Bound Delete')
+  await becomes('deleted', 'Released Retain')
 })
