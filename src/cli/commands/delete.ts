@@ -47,7 +47,11 @@ export function registerDelete(program: CliCommand, cli: Cli): void {
         keepsVolumes,
       })
       if (!options.yes) return planOrApply(cli, options, plan, 'deletion')
-      await cli.operate(options, (operation) => deleteCluster(operation, name, options))
+      const { closeSnapshots } = await import('../../features/snapshots/open/open.ts')
+      await cli.operate(options, async (operation) => {
+        await deleteCluster(operation, name, options)
+        await closeSnapshots(operation, name)
+      })
       const text = keepsVolumes
         ? `Deleted the machines of ${cli.colours.bold(name)}. Its volumes are kept: \`holdfast update cluster ${name} --yes\` recreates it.\n`
         : `Deleted cluster ${cli.colours.bold(name)}.\n`

@@ -28,6 +28,8 @@ export interface Snapshot {
   takenAt?: string
   /** Set if a search chose it, and it has a recreated namespace: the IDs of each namespace's last backup. */
   recreated?: Record<'before' | 'after', string> | undefined
+  /** The cluster whose backup it is. */
+  cluster?: string
   /** A cache key: equal only for the same content. */
   identity: string
   /** An apiserver EncryptionConfiguration that decrypts its Secrets. */
@@ -145,6 +147,7 @@ export async function snapshotOfCluster(
     title: `backup ${backup.id}`,
     takenAt: backup.takenAt,
     recreated: earlier && { before: earlier.id, after: backup.id },
+    cluster: cluster.name,
     identity: backup.sha256,
     encryption:
       encryption ??

@@ -1,4 +1,5 @@
-import { mkdir } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { mkdir, readdir } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { extname, join } from 'node:path'
 import { sha256Of } from '../../../base/digest.ts'
@@ -58,7 +59,7 @@ export async function openSnapshot(
   // Other users may open the same snapshot on this master.
   const facts = [snapshot.identity, snapshot.encryption, master?.id, hostname(), parent]
   const id = sha256Of(JSON.stringify(facts)).slice(0, 16)
-  const folder = join(parent, id)
+  const folder = join(parent, `${snapshot.cluster ?? ''}_${id}`)
   const scratch = master ? await onMaster(master.cloud, master.id, id) : onWorkstation(operation, folder)
   await mkdir(parent, { recursive: true, mode: 0o700 })
   const keepOpen = (): Promise<unknown> => Promise.allSettled([markUsed(folder), scratch.timer?.reset()])
@@ -96,6 +97,13 @@ export async function openSnapshot(
       forwarded.close()
     },
   }
+}
+
+/** Stops the servers of a cluster's open backups, and deletes their decrypted copies. */
+export async function closeSnapshots({ home }: Operation, cluster: string): Promise<void> {
+  const parent = join(home.dir, 'open')
+  for (const name of existsSync(parent) ? await readdir(parent) : [])
+    if (name.startsWith(`${cluster}_`)) await withOpenLock(parent, () => closeFolder(join(parent, name)))
 }
 
 /** The caller holds the lock. */
