@@ -35,7 +35,8 @@ export function processesOf({ base, prefix }: Place): FoundProcess[] {
       // A shell with that home in its environment belongs to a user. Only our own programs are stopped.
       (/\/src\/(cli|clouds\/local)\/main\.ts/.test(words) &&
         environmentOf(pid).includes(`HOLDFAST_HOME=${base}/`)) ||
-      rootOf(pid).startsWith(`${base}/`)
+      // The apiserver of an open snapshot has only relative paths in its arguments.
+      directoryOf(pid, words.includes('/kube-apiserver ') ? 'cwd' : 'root').startsWith(`${base}/`)
     )
   })
 }
@@ -150,9 +151,9 @@ const environmentOf = (pid: number): string => {
 }
 
 /** A balancer lives in a root of its own. */
-const rootOf = (pid: number): string => {
+const directoryOf = (pid: number, which: 'root' | 'cwd'): string => {
   try {
-    return readlinkSync(`/proc/${pid}/root`)
+    return readlinkSync(`/proc/${pid}/${which}`)
   } catch {
     return ''
   }
