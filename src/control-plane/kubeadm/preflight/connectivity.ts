@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { ports } from '../../../base/constants.ts'
 import type { Problem } from '../../../base/errors.ts'
 import { error } from '../../../base/errors.ts'
@@ -112,6 +113,9 @@ try() {
 while read -r protocol address port; do try "$protocol" "$address" "$port" & done
 wait`
 
+/** Linux sends a peer about one ICMP error a second, so rejected TCP connections would hide a rejected UDP packet. */
+const icmpRateLimitMs = 1_100
+
 const lineOf = ({ protocol, address, port }: Connection): string => `${protocol} ${address} ${port}`
 
 type Blocked = Connection & { why: string }
@@ -183,9 +187,13 @@ export async function connectionProblems(connections: readonly Connection[]): Pr
       return why === undefined || isAnswer ? [] : { ...one, why }
     })
   }
+  const tryAll = async (some: readonly Connection[]): Promise<Blocked[]> =>
+    (await Promise.all([...Map.groupBy(some, ({ from }) => from)].map(tryFrom))).flat()
   try {
-    const blocked = (await Promise.all([...Map.groupBy(connections, ({ from }) => from)].map(tryFrom))).flat()
-    return await explain(blocked)
+    const tcp = await tryAll(connections.filter(({ protocol }) => protocol === 'tcp'))
+    const udp = connections.filter(({ protocol }) => protocol === 'udp')
+    if (tcp.length > 0 && udp.length > 0) await sleep(icmpRateLimitMs)
+    return await explain([...tcp, ...(await tryAll(udp))])
   } finally {
     await Promise.all([...listeners.values()].map(({ stop }) => stop()))
   }
