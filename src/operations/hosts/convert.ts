@@ -167,8 +167,10 @@ async function undoFirst(
     return shown
   })
   const undone = await openCluster(operation, cluster)
-  await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true })
-  if (undone.declaration.cluster.spec.recycleBin) await releaseBin(operation, undone)
-  await releaseSmokeTest(operation, undone)
+  await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true }).finally(async () => {
+    // The agents are gone even if the cluster is unhealthy.
+    if (undone.declaration.cluster.spec.recycleBin) await releaseBin(operation, undone)
+    await releaseSmokeTest(operation, undone)
+  })
   return done
 }
