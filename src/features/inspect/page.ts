@@ -1,6 +1,7 @@
 import { html, type Markup, pageHead } from '../../base/markup.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { Applications } from './applications/outcome.ts'
+import { shownApplications } from './applications/shown.ts'
 import { someOf } from './finding.ts'
 import { picture } from './html/picture.ts'
 import { applicationProblem, findingProblems, firstThings, folded, problemBox } from './html/problems.ts'
@@ -15,7 +16,7 @@ export function inspectionPage(whole: Inspection): string {
   const inspection = { ...whole, findings: shownFindings(whole) }
   const { cluster, at, survives, applications } = inspection
   const findings = findingProblems(inspection)
-  const atRisk = applications?.atRisk.map(applicationProblem) ?? []
+  const atRisk = shownApplications(applications?.atRisk ?? []).map(applicationProblem)
   const verdicts = Object.entries(survives).map(([kind, verdict]) => verdictBox(kind, verdict, inspection))
   return html`${pageHead(`Inspection of ${cluster}`)}${style}
 <header><h1>Inspection of ${cluster}</h1><p>${summaryOf(inspection)} · ${at.replace('T', ' ').replace('Z', ' UTC')}</p></header>

@@ -61,8 +61,9 @@ function datastoreOf({ metadata }: Node): NodeFacts['datastore'] {
     : 'SQLite'
 }
 
-/** With these messages, kubelet still reports, but its pods are stopping or their status is stale. */
-const podsInDoubt = /container runtime is down|node is shutting down/
+/** With these messages, kubelet still reports, but its pods are stopping or their status is stale (pkg/kubelet/runtime.go). */
+const podsInDoubt =
+  /container runtime (is down|not ready|status check)|PLEG is not healthy|node is shutting down/
 
 /** RKE 1 writes `controlplane`. */
 const masterLabels = [

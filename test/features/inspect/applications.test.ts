@@ -4,6 +4,8 @@ import { afterAll, expect, test } from 'vitest'
 import { inspectionExitCode } from '../../../src/cli/show-inspection.ts'
 import { gatherWithApplications } from '../../../src/features/inspect/applications/read.ts'
 import { requestsOf } from '../../../src/features/inspect/applications/resources.ts'
+import { inspectionPage } from '../../../src/features/inspect/page.ts'
+import { nodeFacts } from '../../../src/features/inspect/read-nodes.ts'
 import { inspectionOf } from '../../../src/features/inspect/report.ts'
 import { KubeApiError } from '../../../src/kube/api/api.ts'
 import { testCli } from '../../cli/support.ts'
@@ -64,6 +66,7 @@ const only = (key: string, value: string) => ({
 })
 const disk = { csi: { driver: 'disk' } }
 const term = { topologyKey: zone, labelSelector: { matchLabels: { app: 'web' } } }
+const required = { requiredDuringSchedulingIgnoredDuringExecution: [term] }
 const spread = (more = {}) => ({ topologySpreadConstraints: [{ ...term, maxSkew: 1, ...more }] })
 const budget = object('PodDisruptionBudget', 'web', { minAvailable: 2, selector: term.labelSelector })
 const full = pods('other', 'a2 b1', cpu('3500m'))
@@ -186,12 +189,38 @@ test.each<[string, string, string, Objects]>([
   ])
 })
 
-test('nothing comes back if the only master is lost too', async () => {
-  const mirror = { namespace: 'kube-system', annotations: { 'kubernetes.io/config.mirror': '1' } }
-  const master = ['etcd', 'kube-apiserver', 'kube-scheduler', 'kube-controller-manager'].map((name) =>
-    pods(`${name}-a2`, 'a2', {}, '', mirror),
-  )
+const mirror = { namespace: 'kube-system', annotations: { 'kubernetes.io/config.mirror': '1' } }
+const master = ['etcd', 'kube-apiserver', 'kube-scheduler', 'kube-controller-manager'].map((name) =>
+  pods(`${name}-a2`, 'a2', {}, '', mirror),
+)
 
+test('the page has one box for the applications that stop with the only master', async () => {
+  const report = await inspect([
+    pods('one', 'a2'),
+    pods('two', 'a2'),
+    pods('bare', 'a2', {}, ''),
+    web(),
+    ...master,
+  ])
+
+  const page = inspectionPage(report)
+
+  const ids = (pattern: RegExp) => new Set(page.match(pattern))
+  expect(report.applications.atRisk).toHaveLength(4)
+  expect(ids(/(?<=id=")app\w*-\d+/g).size).toBe(3)
+  expect(ids(/(?<=href="#)app\w*-\d+/g)).toEqual(ids(/(?<=id=")app\w*-\d+/g))
+})
+
+test.each([
+  ['PLEG is not healthy: pleg has yet to be successful', false],
+  ['container runtime not ready: RuntimeReady=false', false],
+  ['container runtime status check may not have completed yet', false],
+  ['container runtime network not ready: NetworkReady=false', true],
+])('static pods count on a node that reports "%s": %s', (message, isUp) => {
+  expect(nodeFacts({ status: { conditions: [{ type: 'Ready', status: 'False', message }] } }).isUp).toBe(isUp)
+})
+
+test('nothing comes back if the only master is lost too', async () => {
   expect(await outagesOf([web(), ...master])).toMatchObject([
     { name: 'a', comesBack: 'no' },
     { name: 'a1', comesBack: 'yes' },
@@ -259,6 +288,29 @@ test.each<[string, string, Objects]>([
     'annotate',
     [web(), object('Deployment', 'web', {}, { ownerReferences: [{ kind: 'Grafana', name: 'web' }] })],
   ],
+  ['an unknown selector', 'annotate', [pods('web', 'a1', {}, 'ReplicaSet', { labels: {} })]],
+  [
+    'pods that must stay together',
+    'annotate',
+    [pods('web', 'a1 a1', { affinity: { podAffinity: required } })],
+  ],
+  [
+    'Recreate with a pod on a dead node',
+    'annotate',
+    [
+      pods('web', 'a1 a1 c1'),
+      node('c1', 'Unknown'),
+      object('Deployment', 'web', { replicas: 2, strategy: { type: 'Recreate' } }),
+    ],
+  ],
+  ['a paused Deployment', 'annotate', [web(), object('Deployment', 'web', { paused: true })]],
+  ...[{ type: 'OnDelete' }, { rollingUpdate: { partition: 2 } }].map(
+    (updateStrategy): [string, string, Objects] => [
+      JSON.stringify(updateStrategy),
+      'annotate',
+      [pods('web', 'a1 a1', {}, 'StatefulSet'), object('StatefulSet', 'web', { updateStrategy })],
+    ],
+  ),
   ['a StatefulSet on a dead node', 'taint', [pods('web', 'c1', {}, 'StatefulSet'), node('c1', 'Unknown')]],
   ['a bare pod on a dead node', 'describe', [pods('web', 'c1', claim, ''), node('c1', 'Unknown')]],
   ['a stateless pod on a dead node', 'describe', [pods('web', 'c1'), node('c1', 'Unknown')]],
@@ -266,6 +318,26 @@ test.each<[string, string, Objects]>([
   expect((await inspect(objects)).applications.atRisk[0].commands).toEqual([
     expect.stringContaining(` ${verb} `),
   ])
+})
+
+test.each([
+  [{ affinity: { podAntiAffinity: required } }, true],
+  [{ containers: [{ ports: [{ hostPort: 80 }] }] }, true],
+  [{}, false],
+])('a fix lets an old pod go first if it can block the new one (%#)', async (spec, isAllowed) => {
+  const { applications } = await inspect([web(spec)])
+
+  expect(applications.atRisk[0].commands[0].includes('"maxUnavailable":1')).toBe(isAllowed)
+})
+
+test('a fix does not require a zone label that its nodes lack', async () => {
+  const taints = [{ key: 'gpu', effect: 'NoSchedule' }]
+  const { applications } = await inspect([
+    object('Node', 'gpu', { taints }, {}, node('gpu').status),
+    pods('web', 'gpu', { tolerations: taints }),
+  ])
+
+  expect(applications.atRisk[0].commands[0]).toContain(host)
 })
 
 test('a fix does not lower a budget that covers other workloads too', async () => {

@@ -160,6 +160,8 @@ function describe(workload: Workload, outages: Predicted[], snapshot: Snapshot, 
     ({ remaining, outlook, accepted }) => `${remaining > 0} ${accepted} ${outlook}`,
   ).values()
   const nodes = someOf((down ? pods : ready).flatMap(({ node }) => node || []))
+  // A spread constraint rejects every node that lacks its topology key.
+  const isZonal = ready.every(({ node }) => snapshot.nodeByName.get(node)?.labels[zoneLabel])
   const annotation = annotationOf(workload, snapshot) ?? 'none'
   return {
     name,
@@ -179,7 +181,9 @@ function describe(workload: Workload, outages: Predicted[], snapshot: Snapshot, 
         ? []
         : ['Its accept-outage annotation is ignored: the value must be any, zone or none']),
     ],
-    ...(down ? remedyWhileDown(workload, snapshot) : remedyFor(workload, outages, snapshot, zones)),
+    ...(down
+      ? remedyWhileDown(workload, snapshot)
+      : remedyFor(workload, outages, snapshot, isZonal ? zones : 0)),
     outages: outages.map(({ cause: _, ...outage }) => outage),
   }
 }

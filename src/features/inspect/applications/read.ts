@@ -1,3 +1,4 @@
+import type { IStatefulSetSpec } from 'kubernetes-models/apps/v1/StatefulSetSpec'
 import type { IIngress } from 'kubernetes-models/networking.k8s.io/v1/Ingress'
 import type { ICSIDriver } from 'kubernetes-models/storage.k8s.io/v1/CSIDriver'
 import type { ICSINode } from 'kubernetes-models/storage.k8s.io/v1/CSINode'
@@ -169,12 +170,19 @@ function nodeOf(node: Node) {
   }
 }
 
+/** Whether a change to the template leaves some pods as they are. */
+function holdsRollout({ spec }: Deployment): boolean {
+  const { type, rollingUpdate } = (spec as IStatefulSetSpec | undefined)?.updateStrategy ?? {}
+  return !!spec?.paused || type === 'OnDelete' || !!rollingUpdate?.partition
+}
+
 const controllerOf = (kind: string, one: Deployment) => ({
   ...identify(one),
   kind,
   owner: kind === 'ReplicaSet' ? one.metadata?.ownerReferences?.[0] : undefined,
   operator: one.metadata?.ownerReferences?.[0]?.kind,
   recreates: one.spec?.strategy?.type === 'Recreate',
+  holdsRollout: holdsRollout(one),
   selector: one.spec?.selector,
   replicas: one.spec?.replicas,
   hasReadyPods: !!one.status?.readyReplicas,

@@ -26,6 +26,7 @@ const unknown = (reason: string): Recovery => ({
   comesBack: 'unknown',
   outlook: `whether it comes back is unknown: ${reason}`,
 })
+export const noControlPlane = cannotStart('the control plane stops too', 'cluster')
 export const noWorkerLeft = cannotStart('no worker remains', 'cluster')
 
 const rejections = (kind: Loss['kind']): Record<FilterName, string> => ({
@@ -72,8 +73,7 @@ export function recoveryFrom(
     const [pod] = twins
     const bound = whyBound(pod, snapshot)
     if (bound) return bound
-    if (breaks('etcd-quorum', 'etcd-servers', 'datastore', 'control-plane'))
-      return cannotStart('the control plane stops too', 'cluster')
+    if (breaks('etcd-quorum', 'etcd-servers', 'datastore', 'control-plane')) return noControlPlane
     const first = scheduler(false)(twins, count)
     const wait = whyWaiting(pod, loss) ?? (isRejected(first) ? `until then, ${reasons[first]}` : undefined)
     // Fencing frees nothing on the other nodes.

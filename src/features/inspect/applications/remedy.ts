@@ -16,8 +16,8 @@ const on = (
   verb: string,
   ...words: string[]
 ): string => kubectl('-n', namespace, verb, `${kind.toLowerCase()}/${name}`, ...words)
-const patch = (workload: Workload, spec: object, replicas?: number): string =>
-  on(workload, 'patch', '-p', JSON.stringify({ spec: { replicas, template: { spec } } }))
+const patch = (workload: Workload, spec: object, rollout: object): string =>
+  on(workload, 'patch', '-p', JSON.stringify({ spec: { ...rollout, template: { spec } } }))
 
 export function remedyWhileDown(workload: Workload, { nodeByName }: Snapshot): Remedy {
   const { kind, pods } = workload
@@ -43,7 +43,6 @@ const prerequisites: Partial<Record<NonNullable<Recovery['cause']>, string>> = {
   selector: 'Give a node elsewhere the labels that it selects',
   taints: 'Uncordon or add a node that it can use',
   ports: 'Add a node, or replace its host port with a Service',
-  affinity: 'Spread the pods that its affinity selects',
   'anti-affinity': 'Add a node, or make the anti-affinity preferred',
   toleration: 'Set `tolerationSeconds` for node.kubernetes.io/unreachable',
   pinned: 'Remove its nodeName',
@@ -58,7 +57,7 @@ function manualFix(
   { kind, pods, controller, namespace }: Workload,
   pod: Replica,
   { outlook }: Recovery,
-  { volumesOf }: Snapshot,
+  { volumesOf, nodeByName }: Snapshot,
   replicas: number,
 ): string | undefined {
   if (outlook === noWorkerLeft.outlook) return 'Add a worker elsewhere'
@@ -81,9 +80,24 @@ function manualFix(
     return 'Add a replica elsewhere, if the application supports that'
   // An operator would revert a patch.
   const owner = controller?.operator ?? kind
-  return builtIn.includes(owner)
-    ? undefined
-    : `Configure the ${owner} with replicas on several nodes and zones`
+  if (!builtIn.includes(owner)) return `Configure the ${owner} with replicas on several nodes and zones`
+  // The spread constraint counts the nodes that the affinity rules out, so new pods would stay Pending.
+  if (pod.rules.affinity.length > 0)
+    return 'Spread the pods that its affinity selects, or make the affinity preferred, then spread its replicas'
+  // Recreate stops all pods, then waits for the unreachable one too.
+  const stuck = controller?.recreates && pods.find(({ node }) => nodeByName.get(node)?.isUnreachable)
+  if (stuck) return `Repair or fence ${stuck.node}, then spread its replicas`
+  return controller?.holdsRollout
+    ? 'Spread its replicas and roll that out yourself, because its rollouts are paused or manual'
+    : undefined
+}
+
+/** Undefined if it is unknown. An empty selector would spread nothing. */
+function selectorOf({ controller, pods }: Workload): object | undefined {
+  const common = Object.entries(pods[0]?.labels ?? {}).filter(
+    ([key, value]) => !key.endsWith('-hash') && pods.every(({ labels }) => labels[key] === value),
+  )
+  return controller?.selector ?? (common.length > 0 ? { matchLabels: Object.fromEntries(common) } : undefined)
 }
 
 /** @param zones how many zones to spread over; 0 to spread over nodes */
@@ -99,7 +113,10 @@ export function remedyFor(
   const desired = Math.max(1, ...budgets.map((one) => Math.min(one.desired, ready.length)))
   const domains = Math.max(2, zones || new Set(ready.map(({ node }) => node)).size)
   const replicas = Math.max(current, Math.ceil((desired * domains) / (domains - 1)))
-  const manual = manualFix(workload, pod, worst, snapshot, replicas)
+  const labelSelector = selectorOf(workload)
+  const manual =
+    manualFix(workload, pod, worst, snapshot, replicas) ??
+    (labelSelector ? undefined : `Run ${replicas} replicas with a topology spread constraint`)
   if (manual) {
     const annotation = `${acceptAnnotation}=${outages.every(({ loss }) => loss === 'zone') ? 'zone' : 'any'}`
     // The annotation counts only on objects that can be read.
@@ -109,16 +126,20 @@ export function remedyFor(
       commands: targets.map((one) => on(one, 'annotate', '--overwrite', annotation)),
     }
   }
-  const common = Object.entries(pod.labels).filter(
-    ([key, value]) => !key.endsWith('-hash') && pods.every(({ labels }) => labels[key] === value),
-  )
+  // The default maxUnavailable of 25% rounds down to 0, and the old pods may leave no node for a surge pod.
+  const mayStall =
+    kind === 'Deployment' &&
+    !controller?.recreates &&
+    replicas < 4 &&
+    (pod.rules.ports.length > 0 ||
+      pod.rules.antiAffinity.some((term) => snapshot.selectedBy(term, pod).includes(pod)))
   const constraint = {
     topologyKey: zones > 0 ? zoneLabel : hostnameLabel,
     maxSkew: 1,
     whenUnsatisfiable: 'DoNotSchedule',
     // Otherwise the lost nodes count as an empty domain, and block the replacements.
     nodeTaintsPolicy: 'Honor',
-    labelSelector: controller?.selector ?? { matchLabels: Object.fromEntries(common) },
+    labelSelector,
     ...(kind === 'Deployment' && { matchLabelKeys: ['pod-template-hash'] }),
   }
   const existing = pod.rules.spread
@@ -137,6 +158,7 @@ export function remedyFor(
       kind.startsWith('Replica')
         ? 'Then delete its old pods one at a time.'
         : `The patch restarts its pods${controller?.recreates ? ', all at once' : ''}.`,
+      mayStall && 'It also lets rollouts stop one pod first, to make room.',
       pod.rules.hasScratchVolume && 'That erases their emptyDir and ephemeral volumes.',
     ]
       .filter(Boolean)
@@ -148,7 +170,7 @@ export function remedyFor(
           ...(worst.cause === 'pinned' && { nodeName: null }),
           topologySpreadConstraints: [constraint, ...existing],
         },
-        replicas,
+        { replicas, ...(mayStall && { strategy: { rollingUpdate: { maxUnavailable: 1 } } }) },
       ),
       ...relative.map(({ name, desired: minAvailable }) =>
         on(

@@ -1,5 +1,6 @@
 import { html, type Markup } from '../../../base/markup.ts'
 import type { Application, Outage } from '../applications/outcome.ts'
+import { shownApplications } from '../applications/shown.ts'
 import type { Finding } from '../finding.ts'
 import type { InspectedNode, Inspection } from '../report.ts'
 import { applicationId, exposureOf, findingId, folded, severityOf } from './problems.ts'
@@ -62,11 +63,14 @@ function lossesOf({ nodes, zones, findings, applications }: Inspection): Map<str
       ...one.zones.map((name) => `zone ${name}`),
     ])
       losses.get(key)?.findings.push({ ...one, id: findingId(index) })
-  for (const [index, application] of (applications?.atRisk ?? []).entries())
+  const atRisk = applications?.atRisk ?? []
+  // Merged applications link to the first entry.
+  const indexes = new Map(shownApplications(atRisk).map((one, index) => [one, index]))
+  for (const application of atRisk)
     for (const outage of application.outages)
       losses
         .get(`${outage.loss} ${outage.name}`)
-        ?.outages.push({ ...outage, application, id: applicationId(index) })
+        ?.outages.push({ ...outage, application, id: applicationId(indexes.get(application) ?? 0) })
   return losses
 }
 
