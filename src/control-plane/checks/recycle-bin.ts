@@ -44,6 +44,11 @@ export const recycleBinCheck: ApiCheck = {
         (names) => `volumes reserved for ${names} never expire. Finish the restore, or run ${empty}`,
       ),
       ...finding(
+        volumes.filter(awaitsDeletion).map(claimNameOf),
+        (names) =>
+          `the volumes of ${names} still wait for their provisioner to delete them. See \`kubectl describe pv\``,
+      ),
+      ...finding(
         [...overdue, ...(await unprotected(context, volumes))].map(claimNameOf),
         (names) =>
           `no agent has retained or expired the volumes of ${names}. \`holdfast update cluster\` shows whether the agents are outdated`,
@@ -57,6 +62,12 @@ export const recycleBinCheck: ApiCheck = {
 
 const ageMs = ({ metadata, status }: PersistentVolume): number =>
   Date.now() - Date.parse(status?.lastPhaseTransitionTime ?? metadata?.creationTimestamp ?? '')
+
+/** By the time a volume expires, its driver or the provisioner's Secret may be gone. */
+const awaitsDeletion = (volume: PersistentVolume): boolean =>
+  volume.spec?.persistentVolumeReclaimPolicy === 'Delete' &&
+  ['Released', 'Failed'].includes(volume.status?.phase ?? '') &&
+  ageMs(volume) > missedAfterMs
 
 function finding(names: readonly string[], describe: (names: string) => string): string[] {
   const more = names.length > maxNames ? ` and ${names.length - maxNames} more` : ''

@@ -55,7 +55,11 @@ export async function reserveVolumes(target: Target, steps: readonly Step[]): Pr
       const why = whyUnusable(volume, namespace, name)
       if (why) throw volumesMissing([`${nameOf(step.object)}: its volume ${step.volume} ${why}`])
       await api.patch(path, {
-        metadata: { resourceVersion: volume?.metadata.resourceVersion },
+        metadata: {
+          resourceVersion: volume?.metadata.resourceVersion,
+          // With this annotation, a failed binding would clear the whole claimRef.
+          annotations: { 'pv.kubernetes.io/bound-by-controller': null },
+        },
         spec: { claimRef: { namespace, name, uid: null, resourceVersion: null } },
       })
     })

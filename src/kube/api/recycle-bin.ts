@@ -3,6 +3,7 @@ import { timestamp } from '../../base/time-limit.ts'
 import {
   type BinAction,
   type BinVolume,
+  isExpiring,
   isInBin,
   isMarked,
   postponedKey,
@@ -20,23 +21,36 @@ export const readMarkedVolumes = (api: Pick<KubeApi, 'each'>): Promise<Persisten
   )
 
 /**
- * The names of the volumes in the bin whose storage a PV outside it refers to. The usual way to reuse a retained
+ * The names of the volumes in the bin whose storage another PV needs for longer. The usual way to reuse a retained
  * volume is to create a new PV for it, and expiring the old one would delete the new one's data.
  */
 export async function readSharedVolumes(api: Pick<KubeApi, 'each'>): Promise<Set<string | undefined>> {
-  const inUse = new Set<string>()
+  const lastUseMs = new Map<string, number>()
   const held = await collect(api, volumes, (volume: PersistentVolume) => {
     const storage = storageOf(volume)
     if (!storage) return []
-    if (isInBin(volume)) return [{ name: volume.metadata?.name, storage }]
-    inUse.add(storage)
-    return []
+    const untilMs = usedUntilMs(volume)
+    lastUseMs.set(storage, Math.max(untilMs, lastUseMs.get(storage) ?? 0))
+    return isInBin(volume) ? [{ name: volume.metadata?.name, storage, untilMs }] : []
   })
-  return new Set(held.filter(({ storage }) => inUse.has(storage)).map(({ name }) => name))
+  const shared = held.filter(({ storage, untilMs }) => untilMs !== lastUseMs.get(storage))
+  return new Set(shared.map(({ name }) => name))
 }
 
+/** A volume that a restore has reserved comes after the released ones, and before those outside the bin. */
+function usedUntilMs(volume: PersistentVolume): number {
+  if (!isInBin(volume)) return Number.POSITIVE_INFINITY
+  return (isExpiring(volume) && Date.parse(volume.status?.lastPhaseTransitionTime ?? '')) || Number.MAX_VALUE
+}
+
+/** How many fields of these drivers' volume handles identify the directory. The PV's name may follow. */
+const directoryFields = new Map([
+  ['nfs.csi.k8s.io', 3],
+  ['smb.csi.k8s.io', 2],
+])
+
 function storageOf({ spec: { csi, nfs, local, hostPath, nodeAffinity } = {} }: PersistentVolume) {
-  if (csi) return `${csi.driver} ${csi.volumeHandle}`
+  if (csi) return `${csi.driver} ${csi.volumeHandle?.split('#', directoryFields.get(csi.driver ?? ''))}`
   if (nfs) return `${nfs.server}:${nfs.path}`
   const path = (local ?? hostPath)?.path
   const terms = nodeAffinity?.required?.nodeSelectorTerms ?? []

@@ -10,6 +10,7 @@ import {
   summarizeClaim,
 } from '../../../src/core/plan/recycle-bin.ts'
 import { readNodeData } from '../../../src/kube/api/node-data.ts'
+import { readSharedVolumes } from '../../../src/kube/api/recycle-bin.ts'
 
 const nowMs = Date.now()
 const inHours = (hours: number): number => nowMs + hours * 3_600_000
@@ -97,6 +98,22 @@ test("a pod's own PVC is excluded, but not that of a StatefulSet that scales dow
   expect(['db-1-tmp', 'disk-scratch', 'data-db-1'].map(isExcluded)).toEqual([true, true, false])
 })
 
+test.each([
+  ['nfs.csi.k8s.io', 'nas#share#shop/db#NAME#', { phase: 'Bound' }, ['old']],
+  ['smb.csi.k8s.io', 'nas/share#shop/db#NAME#', { phase: 'Bound' }, ['old']],
+  ['nfs.csi.k8s.io', 'nas#share#NAME##', { phase: 'Bound' }, []],
+  ['disks.example.com', 'disk', { at: -1 }, ['old']],
+  ['disks.example.com', 'disk', { phase: 'Available', uid: '' }, ['old']],
+])('storage that two PVs share stays for the later one: %s %s %j', async (driver, handle, later, kept) => {
+  const volumes = Object.entries({ old: volume({ at: -72 }), new: volume(later) }).map(([name, one]) => ({
+    ...one,
+    metadata: { ...one.metadata, name },
+    spec: { ...one.spec, csi: { driver, volumeHandle: handle.replace('NAME', name) } },
+  }))
+
+  expect([...(await readSharedVolumes({ each: async (_, use) => volumes.forEach(use) }))]).toEqual(kept)
+})
+
 test('a plan names local volumes in the bin, but only one that is being restored prevents a repair', async () => {
   const volumes = [volume(), volume(), volume(), volume({ phase: 'Available', uid: '' })]
   const api = {
@@ -117,6 +134,7 @@ test.each([
   ['a disk of unknown size', {}, undefined, 'warning'],
   ['a full disk and an empty bin', { phase: 'Bound' }, 10, undefined],
   ['an unfinished restore', { phase: 'Available', uid: '' }, 50, 'warning'],
+  ['an expired volume that its provisioner does not delete', { at: -80, ...unmarked }, 50, 'warning'],
   ['a missed deadline', { at: -80 }, 50, 'warning'],
   ['a volume that no agent marks', { phase: 'Bound', ...unmarked }, 50, 'warning'],
   ['a volume that opts out', { phase: 'Bound', policy: 'Delete', mark: 'false' }, 50, undefined],
