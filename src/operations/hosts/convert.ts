@@ -28,7 +28,7 @@ import { withOperationLock } from '../lock.ts'
 import { currentSpec, type Operation, openCluster } from '../operation.ts'
 import { runSteps } from '../run-steps.ts'
 import { amendSpec, followDeclaredRoles, readCurrentRoles } from './hosts.ts'
-import { binWarnings, releaseBin, releaseSmokeTest } from './release.ts'
+import { binWarnings, releaseObjects } from './release.ts'
 
 /** Changes the masters, spares or load balancer of a cluster on hosts, after recording how to undo that. */
 export async function convertCluster(
@@ -167,10 +167,9 @@ async function undoFirst(
     return shown
   })
   const undone = await openCluster(operation, cluster)
-  await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true }).finally(async () => {
+  await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true }).finally(
     // The agents are gone even if the cluster is unhealthy.
-    if (undone.declaration.cluster.spec.recycleBin) await releaseBin(operation, undone)
-    await releaseSmokeTest(operation, undone)
-  })
+    () => releaseObjects(operation, undone),
+  )
   return done
 }

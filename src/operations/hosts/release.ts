@@ -53,17 +53,17 @@ export async function planRelease(operation: Operation, cluster: Cluster): Promi
   }
 }
 
-/** Call it once the agents are removed. The API need not be reachable. */
-export const releaseBin = ({ report }: Operation, cluster: Cluster): Promise<void> =>
-  withAdminApi(cluster, removeBin).catch((error: unknown) =>
-    warn(report, `The recycle bin may still retain volumes: ${howToUnmark}. ${messageOf(error)}`),
-  )
+const stillRetained = `The recycle bin may still retain volumes: ${howToUnmark}.`
 
-/** Call it once the agents are removed. The API need not be reachable. */
-export const releaseSmokeTest = ({ report }: Operation, cluster: Cluster): Promise<void> =>
-  withAdminApi(cluster, deleteSharedNamespace).catch((error: unknown) =>
-    warn(report, `The namespace ${sharedNamespace} may remain, and is safe to delete. ${messageOf(error)}`),
+/** Reverts what the agents keep in the API. Call it once they are removed. The API need not be reachable. */
+export async function releaseObjects({ report }: Operation, cluster: Cluster): Promise<void> {
+  const warnThat = (what: string) => (error: unknown) => warn(report, `${what} ${messageOf(error)}`)
+  if (cluster.declaration.cluster.spec.recycleBin)
+    await withAdminApi(cluster, removeBin).catch(warnThat(stillRetained))
+  await withAdminApi(cluster, deleteSharedNamespace).catch(
+    warnThat(`The namespace ${sharedNamespace} may remain, and is safe to delete.`),
   )
+}
 
 /** What the recycle bin leaves behind when the agents are removed. */
 export function binWarnings(cluster: Cluster): Promise<Problem[]> {
@@ -89,10 +89,10 @@ export async function releaseCluster(operation: Operation, name: string): Promis
       const hosts = await ownHosts(operation, declared.declaration.cluster)
       await removeAgents(operation, declared.declaration.cluster, hosts)
       const cluster = await clusterOf(operation, declared)
-      if (declared.declaration.cluster.spec.recycleBin) await releaseBin(operation, cluster)
+      const { spec } = declared.declaration.cluster
       // A host that now belongs to another cluster would lead to that cluster's API.
-      if (hosts.length === declared.declaration.cluster.spec.hosts?.length)
-        await releaseSmokeTest(operation, cluster)
+      if (hosts.length === spec.hosts?.length) await releaseObjects(operation, cluster)
+      else if (spec.recycleBin) warn(operation.report, stillRetained)
       await refuseLostLock(lock, name)
       await deleteRecords(store, name, [keys.clusterSpec(name)])
     },
