@@ -60,6 +60,7 @@ const deployment = (index: number): object => ({
   metadata: metadataOf(index),
   spec: { selector: { matchLabels: metadataOf(index).labels }, template: { spec: podSpec(index) } },
 })
+const claim = (index: number): object => ({ metadata: metadataOf(index) })
 const service = (index: number): object => ({
   metadata: metadataOf(index),
   spec: { selector: metadataOf(index).labels },
@@ -96,6 +97,7 @@ function answer({ pathname, searchParams }: URL, size: Size): object | undefined
     '/api/v1/nodes': [size.nodes, node],
     '/api/v1/pods': [size.pods, pod],
     '/api/v1/services': [size.pods / podsPerApplication, service],
+    '/api/v1/persistentvolumeclaims': [size.pods / podsPerApplication, claim],
     '/apis/apps/v1/deployments': [size.pods / podsPerApplication, deployment],
   }
   const [count, make] = lists[pathname] ?? [0, node]

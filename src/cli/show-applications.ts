@@ -1,6 +1,7 @@
 import { printable } from '../base/printable.ts'
 import type { Application, Applications } from '../features/inspect/applications/outcome.ts'
 import { noWorkerLeft } from '../features/inspect/applications/recovery.ts'
+import { shownApplications } from '../features/inspect/applications/shown.ts'
 import { someOf } from '../features/inspect/finding.ts'
 import { marks } from '../features/inspect/words.ts'
 import { andList, counted } from '../spec/nearest.ts'
@@ -36,7 +37,7 @@ export function applicationLines(
   { atRisk, unseen, skipped }: Applications,
   { dim, red, yellow }: Colours,
 ): string[] {
-  const { accepted, withAllWorkers, listed = [] } = Object.groupBy(atRisk, sectionOf)
+  const { accepted, withAllWorkers, listed = [] } = Object.groupBy(shownApplications(atRisk), sectionOf)
   const names = (some: readonly Application[]) => printable(someOf(some.map(({ name }) => name)))
   const lines = listed
     .slice(0, maxShown)

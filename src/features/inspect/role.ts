@@ -20,7 +20,11 @@ export function inspectorRole({ exec }: { exec: boolean }): object {
         ['mutatingwebhookconfigurations', 'validatingwebhookconfigurations'],
         'list',
       ),
-      rule('', ['namespaces', 'persistentvolumes', 'resourcequotas', 'services'], 'list'),
+      rule(
+        '',
+        ['namespaces', 'persistentvolumeclaims', 'persistentvolumes', 'resourcequotas', 'services'],
+        'list',
+      ),
       rule('apps', ['daemonsets', 'deployments', 'replicasets', 'statefulsets'], 'list'),
       rule('networking.k8s.io', ['ingresses'], 'list'),
       rule('storage.k8s.io', ['csidrivers', 'csinodes'], 'list'),

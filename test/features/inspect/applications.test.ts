@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
+import { applicationLines } from '../../../src/cli/show-applications.ts'
 import { inspectionExitCode } from '../../../src/cli/show-inspection.ts'
 import { gatherWithApplications } from '../../../src/features/inspect/applications/read.ts'
 import { requestsOf } from '../../../src/features/inspect/applications/resources.ts'
@@ -81,17 +82,25 @@ const otherDisk = [
   ...pods('other', 'a2 b1', { volumes: [{ persistentVolumeClaim: { claimName: 'other' } }] }),
   volume({ ...disk, claimRef: { namespace: 'shop', name: 'other' } }),
 ]
+const deletedClaim = object(
+  'PersistentVolumeClaim',
+  'data',
+  {},
+  { deletionTimestamp: '2026-01-01T00:00:00Z' },
+)
+const withUnready = (ordinal: number, on: string) =>
+  pods('web', on, {}, 'StatefulSet').map((pod, index) => (index === ordinal ? { ...pod, status: {} } : pod))
 const accepting = (value: string) => ({ annotations: { 'holdfast.dev/accept-outage': value } })
 
 type Objects = (ReturnType<typeof object> | ReturnType<typeof object>[])[]
 
-async function inspect(objects: Objects, forbidden = /^$/) {
+async function inspect(objects: Objects, forbidden = /^$/, cluster = base) {
   const source = {
     version,
     pems: {},
     async each(path: string, onObject) {
       if (forbidden.test(path)) throw new KubeApiError(403, 'Forbidden', 'forbidden')
-      for (const one of [...base, ...objects.flat()])
+      for (const one of [...cluster, ...objects.flat()])
         if (new RegExp(`/${one.kind}e?s(\\?|$)`, 'i').test(path)) onObject(one)
     },
     tryGet: async () => undefined,
@@ -127,6 +136,17 @@ test.each<[string, string, string, Objects]>([
   ['nodes below it', 'yes', 'yes', [web(claim), shared, otherDisk, attachLimit(3)]],
   ['a Job', '', '', [web({}, 'Job')]],
   ['a StatefulSet', 'after-fencing', 'after-fencing', [web({}, 'StatefulSet')]],
+  ['an unready lower ordinal', 'unknown', 'unknown', [withUnready(0, 'b1 a1')]],
+  ['an unready higher ordinal', 'after-fencing', 'after-fencing', [withUnready(1, 'a1 b1')]],
+  [
+    'a Parallel StatefulSet',
+    'after-fencing',
+    'after-fencing',
+    [withUnready(0, 'b1 a1'), object('StatefulSet', 'web', { podManagementPolicy: 'Parallel' })],
+  ],
+  ['a PVC', 'yes', 'yes', [web(claim), shared, object('PersistentVolumeClaim', 'data')]],
+  ['a deleted PVC', 'no', 'no', [web(claim), shared, deletedClaim]],
+  ['one that may be recreated', 'unknown', 'unknown', [web(claim, 'StatefulSet'), shared, deletedClaim]],
   ['an operator', 'unknown', 'unknown', [web({}, 'Cluster')]],
   ['another scheduler', 'unknown', 'unknown', [web({ schedulerName: 'volcano' })]],
   [
@@ -189,12 +209,32 @@ test.each<[string, string, string, Objects]>([
   ])
 })
 
+test('a pod with a PVC may not come back if PVCs cannot be read', async () => {
+  const { applications } = await inspect([web(claim), shared], /claims/)
+
+  expect(applications.atRisk[0].outages[0].comesBack).toBe('unknown')
+})
+
+test.each([
+  ['a2 b1', 'no'],
+  ['a2', 'yes'],
+  ['a1 a2 b1', 'yes'],
+])('with %s excluded from disruption checks: "%s"', async (names, comesBack) => {
+  const cluster = structuredClone(base)
+  for (const { metadata } of cluster)
+    if (names.includes(metadata.name)) metadata.labels['node.kubernetes.io/exclude-disruption'] = ''
+
+  const { applications } = await inspect([web()], undefined, cluster)
+
+  expect(applications.atRisk[0].outages[0]).toMatchObject({ name: 'a1', comesBack })
+})
+
 const mirror = { namespace: 'kube-system', annotations: { 'kubernetes.io/config.mirror': '1' } }
 const master = ['etcd', 'kube-apiserver', 'kube-scheduler', 'kube-controller-manager'].map((name) =>
   pods(`${name}-a2`, 'a2', {}, '', mirror),
 )
 
-test('the page has one box for the applications that stop with the only master', async () => {
+test('the page and the terminal merge the applications that stop with the only master', async () => {
   const report = await inspect([
     pods('one', 'a2'),
     pods('two', 'a2'),
@@ -204,9 +244,11 @@ test('the page has one box for the applications that stop with the only master',
   ])
 
   const page = inspectionPage(report)
+  const lines = applicationLines(report.applications, { dim: String, red: String } as never)
 
   const ids = (pattern: RegExp) => new Set(page.match(pattern))
   expect(report.applications.atRisk).toHaveLength(4)
+  expect(lines.filter((line) => !line.startsWith(' '))).toHaveLength(3)
   expect(ids(/(?<=id=")app\w*-\d+/g).size).toBe(3)
   expect(ids(/(?<=href="#)app\w*-\d+/g)).toEqual(ids(/(?<=id=")app\w*-\d+/g))
 })
@@ -268,6 +310,8 @@ test('exposed workloads come first, then those that are down, then those that st
 test.each<[string, string, Objects]>([
   ['a stateless pod', 'patch', [web()]],
   ['replicas that share a volume', 'patch', [pods('web', 'a1 a1', claim), shared]],
+  ['pods that hold a deleted PVC', 'annotate', [pods('web', 'a1 a1', claim), shared, deletedClaim]],
+  ['one on a dead node', 'describe', [pods('web', 'c1', claim), node('c1', 'Unknown'), deletedClaim]],
   ['the only writer of a shared volume', 'annotate', [web(claim), shared]],
   [
     'the same during a rollout',
@@ -328,6 +372,15 @@ test.each([
   const { applications } = await inspect([web(spec)])
 
   expect(applications.atRisk[0].commands[0].includes('"maxUnavailable":1')).toBe(isAllowed)
+})
+
+test.each([zone, host])('a fix removes minDomains for %s', async (topologyKey) => {
+  const { applications } = await inspect([web(spread({ topologyKey, minDomains: 3 }))])
+
+  const { spec } = JSON.parse(applications.atRisk[0].commands[0].split("'")[1])
+  expect(spec.template.spec.topologySpreadConstraints).toContainEqual(
+    expect.objectContaining({ topologyKey, minDomains: null }),
+  )
 })
 
 test('a fix does not require a zone label that its nodes lack', async () => {

@@ -34,10 +34,11 @@ export function taintSeconds(
     0,
   )
   const zone = nodes.find(({ name }) => lost.has(name))?.labels[zoneLabel]
-  const peers = nodes.filter(
-    ({ labels }) => labels[zoneLabel] === zone && !('node.kubernetes.io/exclude-disruption' in labels),
-  )
-  const down = peers.filter(({ name, isReady }) => !isReady || lost.has(name)).length
+  const isDown = ({ name, isReady }: NodeInfo) => !isReady || lost.has(name)
+  const counted = nodes.filter(({ labels }) => !('node.kubernetes.io/exclude-disruption' in labels))
+  if (counted.length > 0 && counted.every(isDown)) return Infinity
+  const peers = counted.filter(({ labels }) => labels[zoneLabel] === zone)
+  const down = peers.filter(isDown).length
   // A zone that is completely down is evicted at the normal rate.
   const isPartial =
     down > 2 && down < peers.length && down / peers.length >= Number(flag('unhealthy-zone-threshold', '0.55'))

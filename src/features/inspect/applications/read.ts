@@ -88,6 +88,7 @@ async function readLists(source: Source) {
     quotas,
     attachLimits,
     volumes,
+    terminatingClaims,
     driversWithoutAttach,
     services,
     ingresses,
@@ -107,6 +108,9 @@ async function readLists(source: Source) {
       })),
     ),
     list('PersistentVolumes', '/api', volumeOf),
+    list('PersistentVolumeClaims', '/api', ({ metadata }: Pick<Pod, 'metadata'>) =>
+      metadata?.deletionTimestamp ? [`${metadata.namespace}/${metadata.name}`] : [],
+    ),
     list('CSIDrivers', '/apis/storage.k8s.io', ({ metadata, spec }: ICSIDriver) =>
       spec?.attachRequired === false ? [metadata?.name] : [],
     ),
@@ -130,6 +134,7 @@ async function readLists(source: Source) {
     quotas: Map.groupBy(quotas, ({ namespace }) => namespace),
     attachLimits,
     volumes: new Map(volumes.map((one) => [one.claim, one])),
+    terminatingClaims: new Set(terminatingClaims),
     driversWithoutAttach,
     services,
     ingresses,
@@ -183,6 +188,7 @@ const controllerOf = (kind: string, one: Deployment) => ({
   operator: one.metadata?.ownerReferences?.[0]?.kind,
   recreates: one.spec?.strategy?.type === 'Recreate',
   holdsRollout: holdsRollout(one),
+  isParallel: (one.spec as IStatefulSetSpec | undefined)?.podManagementPolicy === 'Parallel',
   selector: one.spec?.selector,
   replicas: one.spec?.replicas,
   hasReadyPods: !!one.status?.readyReplicas,

@@ -5,6 +5,7 @@ import { taintSeconds, tolerationSeconds, unreachable } from './eviction.ts'
 import type { FilterName, Loss } from './filters.ts'
 import { limitsFor } from './limits.ts'
 import type { ComesBack, Outage } from './outcome.ts'
+import { workloadKey } from './read.ts'
 import { cached, type Replica } from './replica.ts'
 import { type Placement, type Scheduler, schedulerFor } from './schedule.ts'
 import type { NodeInfo, Snapshot } from './snapshot.ts'
@@ -84,6 +85,8 @@ export function recoveryFrom(
     if (isRejected(placement) && (!pod.rules.unmodelled || placement === 'volume'))
       return cannotStart(reasons[placement], placement)
     if (doubt && (!builtIn.includes(pod.owner.kind) || !whyWaiting(pod, loss))) return unknown(doubt)
+    if (waitsForLowerOrdinal(pod, snapshot))
+      return unknown('even after fencing, it waits for an unready pod with a lower ordinal')
     if (wait)
       return {
         comesBack: 'after-fencing',
@@ -139,15 +142,28 @@ function backAfter(seconds: number, { rules }: Replica, placement: Placement): R
       }
 }
 
-function whyBound(pod: Replica, { controllerOf }: Snapshot): Recovery | undefined {
+function whyBound(pod: Replica, { controllerOf, terminatingClaimOf }: Snapshot): Recovery | undefined {
   if (pod.owner.kind === 'Pod')
     return { comesBack: 'no', outlook: 'never returns: no controller replaces a bare pod' }
   if (pod.owner.kind === 'DaemonSet') return cannotStart('DaemonSet pods do not move', 'selector')
   if (pod.rules.isPinned || controllerOf(pod)?.isPinned)
     return cannotStart('its template sets nodeName', 'pinned')
-  return tolerationSeconds(pod) === Infinity
-    ? cannotStart('it tolerates an unreachable node forever', 'toleration')
-    : undefined
+  if (tolerationSeconds(pod) === Infinity)
+    return cannotStart('it tolerates an unreachable node forever', 'toleration')
+  if (!terminatingClaimOf(pod)) return undefined
+  const reason = 'its PVC is being deleted'
+  // A StatefulSet or an operator may create an empty one.
+  return pod.owner.kind === 'StatefulSet' || !builtIn.includes(pod.owner.kind)
+    ? unknown(reason)
+    : cannotStart(reason, 'volume')
+}
+
+const ordinalOf = ({ name }: Replica): number => Number(name.split('-').at(-1))
+
+function waitsForLowerOrdinal(pod: Replica, { controllerOf, unreadyByWorkload }: Snapshot): boolean {
+  if (pod.owner.kind !== 'StatefulSet' || controllerOf(pod)?.isParallel) return false
+  const unready = unreadyByWorkload.get(workloadKey(pod.namespace, pod.owner)) ?? []
+  return unready.some((one) => ordinalOf(one) < ordinalOf(pod))
 }
 
 /** A Deployment's Recreate strategy is no reason to wait, because it applies only to rollouts. */
@@ -179,5 +195,7 @@ function whyUnknown(pod: Replica, snapshot: Snapshot): string | undefined {
     return 'its pods may wait for each other'
   if (tolerates(rules.tolerations, unreachable('NoSchedule')))
     return 'its tolerations let it be scheduled on the lost node again'
+  if (claims.length > 0 && snapshot.unseen.includes('PersistentVolumeClaims'))
+    return 'its PVC could not be read'
   return snapshot.lacks && `not all ${snapshot.lacks} could be read`
 }

@@ -19,13 +19,13 @@ const on = (
 const patch = (workload: Workload, spec: object, rollout: object): string =>
   on(workload, 'patch', '-p', JSON.stringify({ spec: { ...rollout, template: { spec } } }))
 
-export function remedyWhileDown(workload: Workload, { nodeByName }: Snapshot): Remedy {
+export function remedyWhileDown(workload: Workload, { nodeByName, terminatingClaimOf }: Snapshot): Remedy {
   const { kind, pods } = workload
   const isLost = ({ node }: Replica) => nodeByName.get(node)?.isUnreachable
   const stuck = pods.find((one) => isLost(one) && (kind === 'StatefulSet' || one.claims.length > 0))
   const pod = pods.find((one) => !isLost(one)) ?? pods[0]
-  // Fencing would delete a bare pod for good.
-  if (!stuck || kind === 'Pod')
+  // Fencing would delete a bare pod or a terminating PVC for good.
+  if (!stuck || kind === 'Pod' || pods.some(terminatingClaimOf))
     return {
       remedy: 'Check its events.',
       commands: [on(pod ? { ...pod, kind: 'Pod' } : workload, 'describe')],
@@ -57,9 +57,11 @@ function manualFix(
   { kind, pods, controller, namespace }: Workload,
   pod: Replica,
   { outlook }: Recovery,
-  { volumesOf, nodeByName }: Snapshot,
+  { volumesOf, nodeByName, terminatingClaimOf }: Snapshot,
   replicas: number,
 ): string | undefined {
+  const claim = pods.map(terminatingClaimOf).find(Boolean)
+  if (claim) return `Copy its data to a new PVC, because ${claim} is deleted once its pods stop`
   if (outlook === noWorkerLeft.outlook) return 'Add a worker elsewhere'
   if (kind === 'Pod') return 'Run it as a Deployment with two replicas'
   if (kind === 'DaemonSet') return 'Let it run on more nodes and zones'
@@ -133,18 +135,21 @@ export function remedyFor(
     replicas < 4 &&
     (pod.rules.ports.length > 0 ||
       pod.rules.antiAffinity.some((term) => snapshot.selectedBy(term, pod).includes(pod)))
+  // The patch merges into existing constraints, and minDomains can block replacements once a domain is lost.
+  const withoutMinDomains = pod.rules.spread.some(({ minDomains }) => minDomains) && { minDomains: null }
   const constraint = {
     topologyKey: zones > 0 ? zoneLabel : hostnameLabel,
     maxSkew: 1,
     whenUnsatisfiable: 'DoNotSchedule',
     // Otherwise the lost nodes count as an empty domain, and block the replacements.
     nodeTaintsPolicy: 'Honor',
+    ...withoutMinDomains,
     labelSelector,
     ...(kind === 'Deployment' && { matchLabelKeys: ['pod-template-hash'] }),
   }
   const existing = pod.rules.spread
     .filter(({ topologyKey }) => topologyKey !== constraint.topologyKey)
-    .map(({ topologyKey }) => ({ topologyKey, nodeTaintsPolicy: 'Honor' }))
+    .map(({ topologyKey }) => ({ topologyKey, nodeTaintsPolicy: 'Honor', ...withoutMinDomains }))
   const first = worst.cause && prerequisites[worst.cause]
   // A relative budget grows with the replicas.
   const relative = budgets.filter(
@@ -160,6 +165,7 @@ export function remedyFor(
         : `The patch restarts its pods${controller?.recreates ? ', all at once' : ''}.`,
       mayStall && 'It also lets rollouts stop one pod first, to make room.',
       pod.rules.hasScratchVolume && 'That erases their emptyDir and ephemeral volumes.',
+      withoutMinDomains && 'The patch removes minDomains, which can block replacements.',
     ]
       .filter(Boolean)
       .join(' '),

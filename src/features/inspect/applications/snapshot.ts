@@ -61,6 +61,11 @@ export function snapshotOf(facts: ApplicationFacts) {
       facts.pods.some(({ owner, isReady }) => isReady && /cluster-autoscaler(?!-operator)/.test(owner.name)),
     lowestPriority: facts.pods.reduce((least, { rules }) => Math.min(least, rules.priority), Infinity),
     controllerOf: ({ namespace, owner }: Replica) => facts.controllers.get(workloadKey(namespace, owner)),
+    unreadyByWorkload: indexBy(facts.pods, ({ isReady, namespace, owner }) =>
+      isReady ? [] : [workloadKey(namespace, owner)],
+    ),
+    terminatingClaimOf: ({ namespace, claims }: Replica) =>
+      claims.find((claim) => facts.terminatingClaims.has(`${namespace}/${claim}`)),
     volumesOf,
     volumesOn: (node: string) =>
       cached(attached, node, () => [...new Set(byNode.get(node)?.flatMap(volumesOf))]),
