@@ -1,13 +1,18 @@
+import { globSync } from 'node:fs'
+import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { targetOf } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'
 import { holdfast, mustRun, startHoldfast } from './support/holdfast.ts'
+import { expectMasterVerdict } from './support/inspector.ts'
 import { inside, inventory, machinesOf } from './support/machines.ts'
+import { homeFolder } from './support/place.ts'
 import { mustBeWell } from './support/state.ts'
 import { startWriter } from './support/writer.ts'
 
 afterAll(async () => {
   await holdfast(['delete', 'cluster', 'demo', '--yes'])
+  expect(globSync(join(homeFolder, 'open/*/served.json')), 'the restored backup is closed').toEqual([])
 })
 
 const volumesOfDemo = async () => (await inventory('demo')).volumes.map(({ id }) => id).sort()
@@ -79,3 +84,6 @@ test('the README’s first command creates a cluster, runs an application, kills
   expect(claim).toContain('holdfast.dev/restored-from')
   await mustBeWell('demo')
 })
+
+test('with a read-only kubeconfig, inspect finds that any master can fail', () =>
+  expectMasterVerdict(targetOf('demo'), 'yes'))

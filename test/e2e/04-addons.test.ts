@@ -166,10 +166,20 @@ soak(
   },
 )
 
-test('what a claim stored is deleted with it', async () => {
+test('what a deleted claim stored stays in the recycle bin until that is emptied', async () => {
+  const name = (await get(target, inDefault('persistentvolumeclaims/store'))).spec.volumeName
   await mustKubectl(['delete', 'hpa,deployment,pvc', 'store', '--ignore-not-found', '--timeout=30s'])
   await mustKubectl(['delete', 'service', 'web'])
   await mustKubectl(['delete', 'pvc,pv', 'disk', '--ignore-not-found', '--timeout=30s'])
+
+  await eventually('it is in the bin', 20_000, async () =>
+    expect(await askJson(['recycle-bin', 'list', clusterName])).toContainEqual(
+      expect.objectContaining({ name, claim: 'default/store' }),
+    ),
+  )
+  expect(await mustRun(['delete', 'cluster', clusterName])).toContain('claim default/store')
+
+  await mustRun(['recycle-bin', 'empty', clusterName, `--volume=${name}`, '--yes'])
 
   await eventually('its data is gone', 20_000, async () =>
     expect((await inventory()).claims).toEqual(otherClaims),

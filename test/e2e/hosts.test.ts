@@ -22,6 +22,7 @@ import {
 import { companyCluster, encryptionFlag } from './support/company-cluster.ts'
 import { checksumOfKeys, createObjects, everyObject } from './support/every-object.ts'
 import { convertTo, expectReporting, hostBed, watchForOutage } from './support/host-bed.ts'
+import { expectMasterVerdict } from './support/inspector.ts'
 import { makeOlder, olderVersion } from './support/older-version.ts'
 import { runAt, type Said } from './support/operator.ts'
 import { isSoak } from './support/place.ts'
@@ -120,6 +121,9 @@ test('one master becomes three, although the command is killed, and clients of t
   )
 })
 
+test('with a read-only kubeconfig, inspect finds that any master can fail', () =>
+  expectMasterVerdict(old, 'yes'))
+
 test('every master has the patches of the first, and reads its Secrets', async () => {
   for (const master of [...'abc'].map(host)) {
     const own = ['--server=https://127.0.0.1:6443', `--tls-server-name=${bed.address(100)}`]
@@ -184,6 +188,7 @@ test.skipIf(isSoak)('a spare replaces a failed master, with its patches and its 
   )
   await run(['replace', '-f', file])
   await run(['host', 'convert', 'shop', '--spares=host-d', '--yes'])
+  await expectMasterVerdict(old, 'yes')
   const writer = await startWriter(old, 10_000)
 
   await killMachine(bed.home, host('c').machine)
