@@ -56,9 +56,7 @@ const otherCertificates = (remedy: string): Finding =>
   finding('unknown', {
     check: 'certificate',
     title: 'Cannot check the certificates stored on the nodes',
-    evidence: [
-      "The API shows only the CAs and the responding server's certificate",
-    ],
+    evidence: ["The API shows only the CAs and the responding server's certificate"],
     remedy,
   })
 
