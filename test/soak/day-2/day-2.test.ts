@@ -55,12 +55,13 @@ const says = (patterns: Record<string, string>, ...flags: string[]) =>
       expect(found[name], name).toMatch(new RegExp(pattern))
   })
 
+/** The periodic test's own namespace stays. */
 async function trialNamespaces(): Promise<Pod['metadata'][]> {
   const { items } = await get<KubeList<Pick<Pod, 'metadata'>>>(
     target,
     '/api/v1/namespaces?labelSelector=holdfast.dev/trial',
   )
-  return items.map(({ metadata }) => metadata)
+  return items.map(({ metadata }) => metadata).filter(({ name }) => name !== 'holdfast-trial')
 }
 
 const nothingIsLeft = (withinMs: number) =>
@@ -94,7 +95,7 @@ test('two trials at once pass on every node and leave nothing; --quick has none'
     expect(found['trial-pods']).toContain('4 of 4')
   }
   await nothingIsLeft(30_000)
-  expect(await mustKubectl(['get', 'priorityclasses'])).not.toContain('trial')
+  expect(await mustKubectl(['get', 'priorityclasses'])).not.toContain('trial-')
   expect(Object.keys(await validate('--quick')).join()).not.toContain('trial')
 })
 
@@ -105,6 +106,51 @@ test('a policy that cuts off DNS', async () => {
   })
 
   await says({ 'trial-dns': '^NO.*kube-system/scrape', 'trial-service': '^yes', 'trial-network': '^yes' })
+})
+
+test('a typo in the Corefile is named while the other pod still serves', async () => {
+  const system = '/api/v1/namespaces/kube-system'
+  const { data } = await get<{ data: { Corefile: string } }>(target, `${system}/configmaps/coredns`)
+  const pods = async () =>
+    (await get<KubeList<Pod>>(target, `${system}/pods?labelSelector=k8s-app=kube-dns`)).items.map(
+      ({ metadata }) => metadata.name,
+    )
+  const [kept] = await pods()
+  async function restartWith(text: string): Promise<void> {
+    await patch(target, `${system}/configmaps/coredns`, { data: { Corefile: text } })
+    for (const name of await pods()) if (name !== kept) await remove(target, `${system}/pods/${name}`)
+  }
+
+  try {
+    await restartWith(data.Corefile.replace(/^ *ready$/m, '$&\n    rewirte name a b'))
+    await says({ 'system-components': "^WARN.*coredns.*Unknown directive 'rewirte'" }, '--quick')
+  } finally {
+    await restartWith(data.Corefile)
+  }
+
+  await says({ 'system-components': '^yes', coredns: '2 of 2' }, '--quick')
+})
+
+test("a crashing apiserver's error is read from its machine", async () => {
+  const manifest = '/etc/kubernetes/manifests/kube-apiserver.yaml'
+  const edit = (from: string, to: string) =>
+    inside(
+      master,
+      `sed 's/--${from}=/--${to}=/' ${manifest} >/etc/kubernetes/edited && mv /etc/kubernetes/edited ${manifest}`,
+    )
+
+  try {
+    await edit('secure-port', 'secrue-port')
+    await eventually('validate names the flag', 120_000, async () =>
+      expect((await validate('--quick'))['system-components']).toMatch(
+        new RegExp(`^WARN.*kube-apiserver on ${master.id}.*unknown flag: --secrue-port`),
+      ),
+    )
+  } finally {
+    await edit('secrue-port', 'secure-port')
+  }
+
+  await works()
 })
 
 test('an aggregated API that is down', async () => {
