@@ -146,11 +146,11 @@ const unit = 'holdfast-workloads.service'
 /** Empty after a boot, so that only the agent starts the process. systemd reads a new unit without a reload. */
 const unitFolder = '/run/systemd/system'
 
-/** Each of V8's optimizing compilers costs about 10 MB. Only the top tier runs, and only on very hot code. */
+/** Each of V8's optimizing compilers costs about 10 MB. Without them, lists and policies take about 50% more CPU. */
 export const workloadsNodeFlags = [
   '--optimize-for-size',
   '--no-maglev',
-  '--invocation-count-for-turbofan=30000',
+  '--no-opt',
   '--expose-gc',
   '--v8-pool-size=1',
 ]
