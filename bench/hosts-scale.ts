@@ -1,17 +1,17 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Problem } from '../src/base/errors.ts'
+import { messageOf, type Problem } from '../src/base/errors.ts'
 import { localHost } from '../src/base/exec/local.ts'
 import { retry } from '../src/base/until.ts'
 import { kubeApi } from '../src/kube/api/api.ts'
 import { parseKubeconfig } from '../src/state/pki/kubeconfig.ts'
 import { type HostsCluster, validate, withHostsCluster } from './hosts-cluster.ts'
 import { type Bench, type Figure, growth, type Measurement } from './measurement.ts'
-import { type StandIn, standInsOn, startStandIns } from './stand-in-hosts.ts'
+import { connectStandIns, type StandIn, standInsOn, startStandIns } from './stand-in-hosts.ts'
 import { standInNodes } from './stand-in-nodes.ts'
 
 const [few, many] = [10, 100]
-const scale = { few, many, of: 'hosts', unit: 's', atMost: 5 } as const
+const scale = { few, many, of: 'hosts', unit: 's', atMost: 2 } as const
 const realHosts = 4
 
 /** Seconds, by the name of a figure. */
@@ -20,7 +20,7 @@ type Times = Map<string, number[]>
 /** One cluster grows from 10 to 100 hosts. It has three masters and one real worker, in which the others run. */
 export const hostsScale: Measurement = {
   name: 'hosts-scale',
-  title: `\`validate\` and a plan with ${few} and ${many} existing hosts`,
+  title: `\`validate --quick\` and a plan with ${few} and ${many} existing hosts`,
   async run(bench) {
     await bench.deleteCluster()
     return withHostsCluster(bench, { role: 'node', spec: () => ({}) }, async (cluster) => {
@@ -53,13 +53,19 @@ async function declareStandIns(cluster: HostsCluster, standIns: readonly StandIn
   const { operator } = cluster
   const hosts = standIns.map(({ name, ssh }) => ({ name, role: 'node' as const, ...ssh }))
   const file = await cluster.declare({}, hosts)
-  // So many new Nodes and logins at once can make the apiservers on this host unready for a while.
-  const { stdout } = await retry(() => operator.holdfast(['replace', '-f', file, '--output=json']), {
-    timeoutMs: 120_000,
-    everyMs: 10_000,
+  // These plans have steps, so they observe every host. So many new Nodes can make the apiservers unready for a while.
+  async function apply(): Promise<void> {
+    await connectStandIns(standIns, cluster.sshFolder)
+    const { stdout } = await operator.holdfast(['replace', '-f', file, '--output=json'])
+    refuseUnlessClean(stdout, ({ nodes = [] }) =>
+      nodes.some((name) => hosts.some((one) => one.name === name)),
+    )
+    await cluster.follow('update', 'cluster', operator.cluster, '--yes')
+  }
+  await retry(apply, { timeoutMs: 600_000, everyMs: 10_000 }, (error) => {
+    operator.say(`retrying: ${messageOf(error)}`)
+    return false
   })
-  refuseUnlessClean(stdout, ({ nodes = [] }) => nodes.some((name) => hosts.some((one) => one.name === name)))
-  await cluster.follow('update', 'cluster', operator.cluster, '--yes')
   await cluster.untilValid()
 }
 
@@ -88,7 +94,7 @@ async function timeCommands(
   hosts: number,
 ): Promise<Times> {
   const commands = {
-    async '`validate`'(): Promise<number> {
+    async '`validate --quick`'(): Promise<number> {
       const { checks, seconds } = await validate(operator)
       const workers = checks.find(({ name }) => name === 'workers-ready')?.reason
       if (workers !== `${hosts - 3} workers`)
@@ -113,19 +119,24 @@ async function timeCommands(
       for (const name of [`${command} with new connections`, `${command} with open connections`]) {
         const seconds = await run()
         times.set(name, [...(times.get(name) ?? []), seconds])
-        bench.say(`${hosts} hosts, round ${round}: ${name}: ${seconds.toFixed(2)} s`)
+        const { length } = await connectionsIn(sshFolder)
+        bench.say(`${hosts} hosts, round ${round}: ${name}: ${seconds.toFixed(2)} s, ${length} connections`)
       }
     }
   return times
 }
 
+const connectionsIn = async (folder: string): Promise<string[]> =>
+  (await readdir(folder, { withFileTypes: true })).flatMap((entry) =>
+    entry.isSocket() ? join(folder, entry.name) : [],
+  )
+
 /** Holdfast's shared connections stay open for a minute after a command. One may have just ended by itself. */
 async function closeConnections(folder: string): Promise<void> {
-  for (const entry of await readdir(folder, { withFileTypes: true }))
-    if (entry.isSocket())
-      await localHost()
-        .run(['ssh', '-S', join(folder, entry.name), '-O', 'exit', 'localhost'])
-        .catch(() => {})
+  for (const socket of await connectionsIn(folder))
+    await localHost()
+      .run(['ssh', '-S', socket, '-O', 'exit', 'localhost'])
+      .catch(() => {})
 }
 
 const figuresOf = (small: Times, large: Times): Figure[] =>

@@ -23,13 +23,20 @@ const folder = '/var/lib/stand-ins'
 const firstPort = 2200
 /** The real hosts have lower addresses. */
 const firstAddress = 110
-const atOnce = 4
+/** Both ends of a login use this host's CPUs, and more at once would starve the masters. */
+const atOnce = 2
 
 export const standInsOn = (worker: SshTarget, count: number): StandIn[] =>
   Array.from({ length: count }, (_, index) => ({
     name: `stand-in-${index}`,
     internalIp: worker.address.replace(/\d+$/, String(firstAddress + index)),
-    ssh: { ...worker, port: firstPort + index },
+    // In the order of the spec's fields, which determines the name of the shared connection.
+    ssh: {
+      address: worker.address,
+      user: worker.user,
+      port: firstPort + index,
+      identityFile: worker.identityFile,
+    },
   }))
 
 /**
@@ -83,13 +90,20 @@ export async function startStandIns(
     const words = [own, name, String(ssh.port), ...files]
     await worker.run(['unshare', '--mount', '--uts', 'sh', '-ec', startScript, 'sh', ...words])
     const host = sshHost(name, ssh, { folder: sshFolder, acceptNewHostKeys: true })
-    const { nodeName } = await retry(() => readHostFacts(host), { timeoutMs: 10_000, everyMs: 200 })
-      .catch(async (error: Error) => {
+    const { nodeName } = await retry(() => readHostFacts(host), { timeoutMs: 60_000, everyMs: 200 }).catch(
+      async (error: Error) => {
         throw new Error(`${error.message}\nIts sshd says: ${await worker.readFile(`${own}/log`)}`)
-      })
-      .finally(host.close)
+      },
+    )
     if (nodeName !== name) throw new Error(`${name} says that it is the node ${nodeName}`)
   })
+}
+
+/** Opens the connections that Holdfast shares, so that a command that needs every host does not log in to all at once. */
+export async function connectStandIns(standIns: readonly StandIn[], sshFolder: string): Promise<void> {
+  await mapLimit(standIns, atOnce, ({ name, ssh }) =>
+    sshHost(name, ssh, { folder: sshFolder, acceptNewHostKeys: true }).run(['true']),
+  )
 }
 
 async function secondsToAnswer(worker: Host): Promise<number> {

@@ -47,8 +47,8 @@ export interface Machines {
   readonly limits: MachineLimits
   /** Determines which drills the cloud supports. */
   readonly faults: FaultSupport
-  /** The cluster's current resources. */
-  observe(cluster: string): Promise<Inventory>
+  /** The cluster's current resources. With `needsWorkers: false`, a cloud may omit the workers' machines. */
+  observe(cluster: string, options?: { needsWorkers: boolean }): Promise<Inventory>
   /** Runs commands on a machine as root. */
   host(machineId: string): Promise<Host>
   /** The command line that runs `command` on the machine as root, in the user's terminal. */

@@ -152,6 +152,8 @@ export interface Upkeep {
    */
   check(options: {
     isThorough: boolean
+    /** On existing hosts: logs in to only a sample of the workers that report no fault. */
+    isQuick?: boolean
     asApplied?: boolean
     waiting: Waiting | undefined
     /** Only with `isThorough`, and without `waiting`. */

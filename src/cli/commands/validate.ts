@@ -30,7 +30,12 @@ export function registerValidate(program: CliCommand, cli: Cli): void {
       const trial = options.quick ? undefined : options.trial ? 'always' : 'if-managed'
       const { validateCluster } = await import('../../operations/cluster/validate.ts')
       const checks = await cli.operateOnRunning(options, name, (operation, cluster) =>
-        validateCluster(operation, cluster, { waitMs: options.wait ?? 0, withAddons: true, trial }),
+        validateCluster(operation, cluster, {
+          waitMs: options.wait ?? 0,
+          withAddons: true,
+          trial,
+          isQuick: options.quick,
+        }),
       )
       const ok = checks.every((result) => result.ok)
       const verdict = `Cluster ${name} is ${ok ? 'ready' : 'not ready'}.`

@@ -38,15 +38,16 @@ export const openCloud: OpenCloud = ({ home, store, acceptNewHostKeys }) => {
     limits: { transfersAtOnce: 8, returnsWithinMs: 9 * 60_000, isSlow: true },
     faults: { needsConsent: true, hasVolumes: false, storeFolder: undefined },
     ssh,
-    async observe(name) {
+    async observe(name, { needsWorkers } = { needsWorkers: true }) {
       const hosts = (await declared(name))?.cluster.spec.hosts ?? []
-      const asked = await Promise.all(hosts.map((host) => probeHost(host, ssh(name))))
+      const isNeeded = ({ role }: HostSpec): boolean => needsWorkers || role !== 'node'
+      const asked = await Promise.all(hosts.filter(isNeeded).map((host) => probeHost(host, ssh(name))))
       const present = withCurrentRoles(hosts, asked)
       const [first] = mastersAmong(present)
       return {
         ...(first ? { endpoint: { address: first.address, port: ports.apiserver } } : {}),
         groups: hostGroups(name, present).map(({ metadata, spec }) => ({ name: metadata.name, ...spec })),
-        machines: present.map((host, at) => machineOf(host, asked[at])),
+        machines: present.filter(isNeeded).map((host, at) => machineOf(host, asked[at])),
         volumes: [],
       }
     },

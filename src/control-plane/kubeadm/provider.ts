@@ -126,10 +126,10 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     },
     async plan(declaration, request) {
       const [inventory, { steps, problems }] = await Promise.all([
-        cloud.observe(declaration.cluster.metadata.name),
+        cloud.observe(declaration.cluster.metadata.name, { needsWorkers: false }),
         planKubeadm({ store, agents, access, keepsFailovers }, declaration, request),
       ])
-      const workers = inventory.machines.filter(({ role }) => role === 'node').length
+      const workers = (request.stored.cluster.spec.hosts ?? []).filter(({ role }) => role !== 'master').length
       return {
         inventory,
         steps: withParallelUpgrades(steps, workerBatchSize(workers, request.maxUnavailable)),

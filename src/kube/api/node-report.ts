@@ -20,6 +20,8 @@ export const reportFormat = structFormat({
   backends: optional(listOf(string)),
   /** The running keepalived (`vip`) or `nginx`, with its peers or backends. */
   gateway: optional(struct({ kind: string, address: string, masters: listOf(string) })),
+  /** On a healthy worker: the address in its agent's settings, and a checksum of the rest of its configuration. */
+  config: optional(struct({ address: string, sha256: string })),
 })
 
 export type NodeReport = RecordOf<typeof reportFormat>
@@ -31,6 +33,15 @@ export const renewAfterMs = ({ etcd }: Observations): number => (etcd ? 60_000 :
 /** A report from the future shows a wrong clock, so its age is unknown. */
 export const isFresh = (report: NodeReport, nowMs: number): boolean =>
   Math.abs(nowMs - Date.parse(report.at)) <= 3 * renewAfterMs(report)
+
+/** Covers the agent's pause between rounds, and clock skew. */
+const graceMs = 60_000
+
+/** Whether the agent has missed no renewal. */
+export function isOnTime(report: NodeReport, nowMs: number): boolean {
+  const ageMs = nowMs - Date.parse(report.at)
+  return ageMs >= -graceMs && ageMs <= renewAfterMs(report) + graceMs
+}
 
 /** Undefined if the report is missing, corrupt or from a newer release. */
 export function reportIn(annotations: Readonly<Record<string, string>>): NodeReport | undefined {

@@ -17,6 +17,8 @@ interface ValidateOptions {
   withAddons?: boolean
   withCharts?: boolean
   asApplied?: boolean
+  /** See `Upkeep.check`. */
+  isQuick?: boolean
   /** Needs `withAddons`. `if-managed` skips a cluster that was only adopted. Default: no smoke test. */
   trial?: 'always' | 'if-managed' | undefined
 }
@@ -45,7 +47,11 @@ export async function validateCluster(
   const isOnce = options.waitMs === 0 && !options.mustPass
   const deadline = performance.now() + options.waitMs
   const rest = () => ({ ...waiting, timeoutMs: Math.max(0, deadline - performance.now()) })
-  const scope = { isThorough: options.withAddons ?? false, asApplied: options.asApplied ?? false }
+  const scope = {
+    isThorough: options.withAddons ?? false,
+    asApplied: options.asApplied ?? false,
+    isQuick: options.isQuick,
+  }
   const check = (limit: Waiting) => controlPlane.check({ ...scope, waiting: limit })
   let inventory: Inventory | undefined
   const beside: ExtraChecks = async (context, isAdopted) => {

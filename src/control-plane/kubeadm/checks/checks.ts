@@ -27,13 +27,13 @@ import { splitBrainProblems } from './split-brain.ts'
 export async function checkHosts(
   access: Access,
   declaration: Declaration,
-  { isThorough, asApplied, beside }: Omit<Parameters<Upkeep['check']>[0], 'waiting'>,
+  { isThorough, isQuick, asApplied, beside }: Omit<Parameters<Upkeep['check']>[0], 'waiting'>,
 ): Promise<CheckResult[]> {
   const { cluster } = declaration
   const apiservers = new Map(access.masters.map((host) => [host.name, apiserverError(access, host)]))
   let observed: ObservedCluster
   try {
-    observed = await access.observe({ isReadOnly: true })
+    observed = await access.observe({ isReadOnly: true, isQuick })
   } catch (error) {
     return [{ name: 'api', title: 'The API is reachable', ok: false, reason: messageOf(error) }]
   }

@@ -125,24 +125,25 @@ for unit in ${paths.balancerUnit} ${paths.gatewayUnit} ${paths.agentUnit}; do te
 text backups "$(find ${paths.backupsFolder} -name '*.json' -exec stat -c %Y {} + 2>/dev/null)"
 text since "$(stat -c %Y ${paths.guardFile} 2>/dev/null; sed -n 's/^btime //p' /proc/stat)"
 text vip "$(grep -hsxE 'keepalived|kube-vip' /proc/[0-9]*/comm)"
-text keepalived "$(grep -RhsoE --include='*.conf' '^\\s*(vrrp_instance|virtual_server|track_(script|process|file))' /etc/keepalived)"
+[ ! -e /etc/keepalived ] || text keepalived "$(grep -RhsoE --include='*.conf' '^\\s*(vrrp_instance|virtual_server|track_(script|process|file))' /etc/keepalived)"
 text backends "$(grep -RHsE --include='*.cfg' --include='*.conf' '^\\s*server\\s' /etc/haproxy /etc/nginx)"
 cd ${kubernetesFolder} 2>/dev/null || exit 0
 for path in manifests/* ${standbyFolder}/*; do ! grep -qs '${kubeVipImage.source}' "$path" || file "$path"; done
 [ -e ${paths.endpointFile} ] || text resolved "$(sed -n 's|.* server: "*https://\\([^:"]*\\).*|\\1|p' admin.conf kubelet.conf 2>/dev/null | head -n 1 | xargs -r timeout 2 getent ahostsv4)"
 text files "$(find -L . -type f 2>/dev/null | cut -c 3-)"
 for name in ${[...new Set([...certificateFiles, ...kubeconfigs])].join(' ')} /var/lib/kubelet/pki/kubelet-client-current.pem; do
-  text "\${name#/var/lib/kubelet/pki/}" "$(sed -n '/BEGIN CERT/,/END CERT/p;/client-certificate-data:/p;/ server:/p' $name 2>/dev/null)"
+  [ ! -e $name ] || text "\${name#/var/lib/kubelet/pki/}" "$(sed -n '/BEGIN CERT/,/END CERT/p;/client-certificate-data:/p;/ server:/p' $name 2>/dev/null)"
 done`
+
+/** The arguments with which `sh` prints the input of `parseHostFacts`. */
+export const factsArguments = ['-c', script, 'sh', ...wholeFiles]
 
 const responseTimeoutMs = 20_000
 const soonMs = 30 * 24 * 3600 * 1000
 
 /** @throws HostCommandError, HoldfastError if the host cannot be reached. */
 export async function readHostFacts(host: Host): Promise<HostFacts> {
-  const { stdout } = await host.run(['sh', '-c', script, 'sh', ...wholeFiles], {
-    timeoutMs: responseTimeoutMs,
-  })
+  const { stdout } = await host.run(['sh', ...factsArguments], { timeoutMs: responseTimeoutMs })
   return parseHostFacts(stdout, host.name)
 }
 

@@ -14,8 +14,11 @@ export interface Access extends Clients {
   hostOf(name: string, address: string): SshHost
   /** The declared masters and spares. Any of them may be a master now. */
   masters: readonly SshHost[]
-  /** @throws HoldfastError `cluster-not-supported` for external etcd, unless the caller plans no changes */
-  observe(options?: { isReadOnly: boolean }): Promise<ObservedCluster>
+  /**
+   * Logs in to every node, or with `isQuick` to only a sample of the healthy workers.
+   * @throws HoldfastError `cluster-not-supported` for external etcd, unless the caller plans no changes
+   */
+  observe(options?: { isReadOnly?: boolean; isQuick?: boolean }): Promise<ObservedCluster>
 }
 
 export interface AccessOptions extends SshOptions {
@@ -36,6 +39,7 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
     )
   const masters = poolAmong(hosts).map(({ name, address }) => hostOf(name, address))
   const pool = hasSpares(hosts) ? masters.map(({ name }) => name) : []
+  const workers = hosts.flatMap(({ name, role }) => (role === 'node' ? name : []))
   const clients = openClients({
     cluster,
     masters,
@@ -45,7 +49,19 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
     ...clients,
     hostOf,
     masters,
-    observe: (asked) =>
-      observeCluster({ ...clients, ...asked, hostOf, cluster, pool, failsFast, hasBalancer }),
+    observe({ isQuick, ...asked } = {}) {
+      // Only a login records a host key.
+      const skippable = isQuick && !options.acceptNewHostKeys ? workers : []
+      return observeCluster({
+        ...clients,
+        ...asked,
+        hostOf,
+        cluster,
+        pool,
+        failsFast,
+        hasBalancer,
+        skippable,
+      })
+    },
   }
 }

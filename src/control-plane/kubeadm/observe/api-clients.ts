@@ -180,12 +180,12 @@ export interface ClientHosts {
 
 export async function withRunning(
   { hostOf }: ClientHosts,
-  { nodes, endpoint }: ObservedCluster,
+  { nodes, endpoint, skipped }: ObservedCluster,
   clients: readonly ApiClient[],
 ): Promise<ApiClient[]> {
   const groups = [...Map.groupBy(clients, ({ pod }) => pod.spec?.nodeName)]
   const found = await mapLimit(groups, hostsAtOnce, async ([name, some]) => {
-    const node = nodes.find((one) => one.name === name && !one.unreachable)
+    const node = nodes.find((one) => one.name === name && !one.unreachable && !skipped?.has(one.name))
     return node ? withRunningSettings(hostOf(node.name, node.internalIp), some, endpoint.port) : some
   })
   return found.flat()

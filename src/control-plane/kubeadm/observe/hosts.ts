@@ -24,10 +24,10 @@ export const servesCluster = (own: HostFacts): boolean =>
 export async function observeHosts(
   access: Access,
   hosts: readonly HostSpec[],
-  { needsApi = true } = {},
+  { needsApi = true, isQuick = false } = {},
 ): Promise<HostsObservation> {
   let failure: unknown
-  const cluster = await access.observe().catch((error: unknown) => {
+  const cluster = await access.observe({ isQuick }).catch((error: unknown) => {
     failure = error
     return undefined
   })

@@ -28,6 +28,7 @@ import { originalEtcdManifest } from '../host/paths.ts'
 import { canBootstrapCluster, forcesNewCluster } from '../manifests/etcd-guard.ts'
 import { chooseEndpoint, existingEndpoint, urlOf } from './endpoint-choice.ts'
 import { type RecordedSettings, recordedFormat, recordedKey } from './recorded-settings.ts'
+import { askSample } from './sample.ts'
 
 /** A kubeadm cluster, observed over SSH. */
 export interface ObservedCluster extends HostsCluster {
@@ -42,6 +43,8 @@ export interface ObservedCluster extends HostsCluster {
   recorded?: RecordedSettings
   etcd: EtcdView
   facts: ReadonlyMap<string, HostFacts>
+  /** The workers whose facts are those of an identical worker. No step may be based on such an observation. */
+  skipped?: ReadonlySet<string>
 }
 
 export interface ObserveOptions extends Pick<Clients, 'readApi' | 'etcd'> {
@@ -56,6 +59,8 @@ export interface ObserveOptions extends Pick<Clients, 'readApi' | 'etcd'> {
   /** Skips the SSH timeout for hosts that etcd or Kubernetes already considers down. */
   failsFast: boolean
   isReadOnly?: boolean
+  /** The workers that need no login if their reports allow it. See `askSample`. */
+  skippable?: readonly string[]
 }
 
 export const configMapPath = (name: string): string =>
@@ -85,7 +90,9 @@ export async function observeCluster(options: ObserveOptions): Promise<ObservedC
     if (!options.isReadOnly) throw externalEtcdError()
     if (!(await connecting).isExternal) throw ambiguousEtcd()
   }
-  const asked = objects.map((object) => askHost(options, object))
+  const { answers: asked, skipped } = askSample(objects, options.skippable ?? [], (object) =>
+    askHost(options, object),
+  )
   const downIn = (view: EtcdView): boolean[] => objects.map((object) => isDown(object, view))
   const answers = await (options.failsFast
     ? withoutStragglers(asked, viewing.then(downIn), minimumWait)
@@ -112,6 +119,7 @@ export async function observeCluster(options: ObserveOptions): Promise<ObservedC
   )
   return {
     ...observed,
+    skipped,
     nodes: nodes.map((node) => (options.pool.includes(node.name) ? inPool(node, observed.facts) : node)),
     ...(recorded && { recorded: recordedFormat.parse(recorded, 'kubeadm-config') }),
   }

@@ -2,6 +2,7 @@ import type { Problem } from '../../../base/errors.ts'
 import { withCurrentRoles } from '../../../core/healing/roles.ts'
 import type { ConvertStep } from '../../../core/plan/convert.ts'
 import { planUncordonHosts } from '../../../core/plan/revert.ts'
+import { planUpgrade } from '../../../core/plan/upgrade-hosts.ts'
 import { versionProblems } from '../../../core/plan/versions.ts'
 import { withHosts } from '../../../spec/change.ts'
 import { mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
@@ -62,15 +63,23 @@ interface Planner {
   keepsFailovers: boolean
 }
 
-/** Observes the hosts, lists the steps, and runs their preflight checks. Changes nothing. */
+/**
+ * Observes the hosts, lists the steps, and runs their preflight checks. Changes nothing.
+ * @param isQuick lets the workers' reports show that there is nothing to do. Steps always come from logins to all hosts.
+ */
 export async function planKubeadm(
-  { store, agents, access, keepsFailovers }: Planner,
+  planner: Planner,
   declared: Declaration,
   { stored, stepsOnly }: { stored: Declaration; stepsOnly?: boolean },
+  isQuick = planner.keepsFailovers,
 ): Promise<{ steps: ConvertStep[]; problems: Problem[] }> {
+  const { store, agents, access, keepsFailovers } = planner
   const { kubernetesVersion: version, hosts = [] } = declared.cluster.spec
-  const observation = await observeHosts(access(declared.cluster), hosts)
+  const observation = await observeHosts(access(declared.cluster), hosts, { isQuick })
   const { observed } = observation
+  const replan = () => planKubeadm(planner, declared, { stored, stepsOnly }, false)
+  // Examining the nodes for an upgrade is too slow to do twice.
+  if (observed?.skipped?.size && planUpgrade(observed, version, []).length > 0) return replan()
   const declaration =
     observed && keepsFailovers ? withHosts(declared, withCurrentRoles(hosts, observed.nodes)) : declared
   const { cluster } = declaration
@@ -90,6 +99,7 @@ export async function planKubeadm(
       ? await access(cluster).readApi((api) => withDnsSpread(api, listed))
       : { steps: listed, problems: [] }
   const steps = dns.steps.map((step) => (hasFailedOver ? { ...step, masters } : step))
+  if (observed?.skipped?.size && steps.length > 0) return replan()
   if (stepsOnly) return { steps, problems: [] }
   // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
   const mayDowngrade = upgrade.steps.length === 0 && stored.cluster.spec.kubernetesVersion !== version
