@@ -100,7 +100,14 @@ export default defineConfig({
       },
       // `npm run soak -- AREA`.
       ...Object.entries(areas).map(([area, include]) => ({
-        test: { name: `soak-${area}`, include, env: { HOLDFAST_E2E_SOAK: '1' }, ...sharedCluster },
+        test: {
+          name: `soak-${area}`,
+          include,
+          env: { HOLDFAST_E2E_SOAK: '1' },
+          ...sharedCluster,
+          // Its slices are independent of each other.
+          ...(area === 'conformance' && { bail: 0 }),
+        },
       })),
     ],
   },

@@ -32,7 +32,7 @@ const moduleOfMinor = (versions: ComponentVersions): string | undefined =>
   moduleOf(kubernetes.supportedVersions.find((pinned) => minorOf(pinned) === minorOf(versions.kubernetes)))
 
 /** kubeadm uses these values for version checks. Without them it reports v0.0.0. */
-function kubernetesVariables(version: string): Record<string, string> {
+export function kubernetesVariables(version: string): Record<string, string> {
   const [major = '', minor = ''] = version.split('.')
   const values = {
     gitVersion: `v${version}`,

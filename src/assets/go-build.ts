@@ -30,6 +30,8 @@ export interface GoBuild {
   readonly variables?: Readonly<Record<string, string>>
   /** Build with cgo and link the C libraries statically. */
   readonly cgo?: boolean
+  /** Build each package's test binary, `NAME.test`. */
+  readonly tests?: boolean
   /** Binaries to rename: from → to. */
   readonly renames?: Readonly<Record<string, string>>
 }
@@ -95,7 +97,8 @@ export async function goBuild(build: GoBuild, dir: string, context: BuildContext
   // Go's temporary files take gigabytes, and /tmp is in memory on Debian 13 and Fedora.
   const work = join(dir, '.work')
   await mkdir(work)
-  await runCommand('go', ['build', '-v', flag, ...goArguments(build), '-o', `${dir}/`, ...build.packages], {
+  const verb = build.tests ? ['test', '-c', '-vet=off'] : ['build', '-v']
+  await runCommand('go', [...verb, flag, ...goArguments(build), '-o', `${dir}/`, ...build.packages], {
     cwd: moduleDir(build),
     env: {
       ...env,
