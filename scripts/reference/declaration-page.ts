@@ -1,5 +1,7 @@
+import { isDeepStrictEqual } from 'node:util'
 import { inputLimits } from '../../src/spec/input.ts'
 import { jsonSchemas } from '../../src/spec/schema.ts'
+import { code, page } from './markdown.ts'
 
 /** The part of JSON Schema that zod writes for our declarations. */
 interface Schema {
@@ -44,30 +46,48 @@ line endings, and use anchors and merge keys. At most 20 problems are shown; \`-
 Together they are limited to ${inputLimits.bytes / 2 ** 20} MiB and ${inputLimits.groups} groups. Fields can be nested ${inputLimits.levels} levels deep, and a list or mapping can have
 ${inputLimits.entries} entries. A file can have ${inputLimits.tokens} YAML tokens, and its aliases can add 20 times its size, up to 1 MiB.`
 
+const likeApiServer = ['spec.controllerManager', 'spec.scheduler']
+
 /** Generates docs/reference/declaration.md, the reference of all spec fields. */
 export function declarationPage(): string {
-  const schemas = Object.values(jsonSchemas()) as Schema[]
-  return `${[introduction, ...schemas.map(section)].join('\n\n')}\n`
+  const [cluster, group] = Object.values(jsonSchemas()) as [Schema, Schema]
+  const shared = Object.keys(specOf(group))
+    .filter((name) => isDeepStrictEqual(specOf(group)[name], specOf(cluster)[name]))
+    .map((name) => `spec.${name}`)
+  return page([
+    introduction,
+    section(cluster, likeApiServer),
+    `${likeApiServer.map(code).join(' and ')} have the same fields as \`spec.apiServer\`.`,
+    section(group, shared),
+    `A group also accepts these [Cluster](#cluster) fields: ${shared.map(code).join(', ')}.`,
+  ])
 }
 
-const section = (schema: Schema): string =>
+const specOf = (schema: Schema): Record<string, Schema> => schema.properties?.['spec']?.properties ?? {}
+
+const section = (schema: Schema, omitted: readonly string[]): string =>
   [
     `## ${schema.properties?.['kind']?.const}`,
     '',
     '| Field | Type | Default | Meaning |',
     '|---|---|---|---|',
-    ...rows(schema, ''),
+    ...rows(schema, '', omitted),
   ].join('\n')
 
 /** One row for each field. An object that only groups its fields needs none. */
-function rows({ properties = {}, required = [] }: Schema, prefix: string): string[] {
+function rows(
+  { properties = {}, required = [] }: Schema,
+  prefix: string,
+  omitted: readonly string[],
+): string[] {
   return Object.entries(properties).flatMap(([name, field]) => {
     const path = `${prefix}${name}`
+    if (omitted.includes(path)) return []
     const inner = field.typeName
       ? []
       : field.items
-        ? rows(field.items, `${path}[].`)
-        : rows(field, `${path}.`)
+        ? rows(field.items, `${path}[].`, omitted)
+        : rows(field, `${path}.`, omitted)
     if (inner.length > 0 && !field.description) return inner
     const preset = field.default === undefined ? '' : `\`${String(field.default)}\``
     const cells = [`\`${path}\``, typeOf(field), required.includes(name) ? 'required' : preset]

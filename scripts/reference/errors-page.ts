@@ -38,16 +38,14 @@ export const errorsPage = (): string =>
     ),
     '`kubectl`, `shell` and `logs` return the exit code of the program they run.',
     '## Codes',
-    'Codes do not change between versions. Messages may. The tables give the usual exit code. An error from an agent exits with 1, and so may bad input that is found after a change has begun.',
-    ...Object.entries(errorCodes).flatMap(([topic, codes]) => [
-      `### ${topic}`,
-      table(
-        ['Code', 'Exit code', 'Meaning'],
-        Object.entries(codes).map(([name, entry]) => [
-          code(name),
-          String(defaultExitCode(name)),
-          typeof entry === 'string' ? entry : entry[1],
-        ]),
-      ),
-    ]),
+    'Codes do not change between versions. Messages may. The usual exit code is 1, unless the table gives another. An error from an agent exits with 1, and so may bad input that is found after a change has begun.',
+    ...Object.entries(errorCodes).flatMap(([topic, codes]) => {
+      const hasExitCodes = Object.keys(codes).some((name) => defaultExitCode(name) !== exitCodes.failed)
+      const row = (name: string, exitCode: string, meaning: string): string[] =>
+        hasExitCodes ? [name, exitCode, meaning] : [name, meaning]
+      const rows = Object.entries(codes).map(([name, entry]) =>
+        row(code(name), String(defaultExitCode(name)), typeof entry === 'string' ? entry : entry[1]),
+      )
+      return [`### ${topic}`, table(row('Code', 'Exit code', 'Meaning'), rows)]
+    }),
   ])
