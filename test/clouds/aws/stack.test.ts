@@ -7,12 +7,14 @@ import { declared, everything, plain, resources, tagsOf, templateOf, zones } fro
 /** The list as a table for docs/reference/aws.md. */
 const rulesAsMarkdown = (): string =>
   [
-    '| From | To | Ports | Why |',
-    '|---|---|---|---|',
-    ...rules().map(
-      ({ from, to, protocol, port, reason }) =>
-        `| ${from} | ${to} | ${port === undefined ? 'all' : `${protocol.toUpperCase()} ${port}`} | ${reason} |`,
-    ),
+    '| From | To | Ports |',
+    '|---|---|---|',
+    ...[...Map.groupBy(rules(), ({ from, to }) => `${from} | ${to}`)].map(([pair, some]) => {
+      const ports = some.map(({ protocol, port, reason }) =>
+        port === undefined ? 'all' : `${protocol.toUpperCase()} ${port}: ${reason}`,
+      )
+      return `| ${pair} | ${ports.join(' <br>')} |`
+    }),
   ].join('\n')
 
 /** Most tests look at one cluster. */
