@@ -13,11 +13,16 @@ import { defined, eventually } from './wait.ts'
 export const probeImage = 'holdfast.dev/probe:1'
 const label = 'node-role.kubernetes.io/control-plane'
 
-/** Builds the image of assets/modules/probe, and loads it into present and later machines. */
-export async function loadProbe(cluster = clusterName): Promise<void> {
+/** Builds the image of assets/modules/probe. */
+export async function probeArchive(): Promise<string> {
   const from = { kubernetesVersion: kubernetes.defaultVersion, cache: home().cache, report: silent }
   const probe = defined(await obtainProbe(await assetContext(from)), 'probe image (it needs Go)')
-  await mustRun(['load', 'image', join(probe.dir, 'probe.tar'), '--name', cluster])
+  return join(probe.dir, 'probe.tar')
+}
+
+/** Loads that image into present and later machines. */
+export async function loadProbe(cluster = clusterName): Promise<void> {
+  await mustRun(['load', 'image', await probeArchive(), '--name', cluster])
 }
 
 /** A program that answers with its pod's name, in two Deployments: on the workers, and on the masters. */

@@ -1,4 +1,4 @@
-import { cpSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { cpSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import type { Backup } from '../../../src/library/index.ts'
@@ -7,7 +7,8 @@ import { askJson, mustRun } from '../../e2e/support/holdfast.ts'
 import { mustKubectl } from '../../e2e/support/kubectl.ts'
 import { loseQuorum } from '../../e2e/support/lost-quorum.ts'
 import { masterOf } from '../../e2e/support/machines.ts'
-import { base, clusterName, homeFolder, kubeconfigFile, project } from '../../e2e/support/place.ts'
+import { base, clusterName, homeFolder, kubeconfigFile } from '../../e2e/support/place.ts'
+import { probeArchive } from '../../e2e/support/probe.ts'
 import { mustBeWell } from '../../e2e/support/state.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { type Block, blocksOf, guides } from './blocks.ts'
@@ -15,13 +16,13 @@ import { follow, paste } from './paste.ts'
 
 /** The tutorial starts a cluster, the other guides use it, and the tutorial's last block deletes it. */
 const tutorial = blocksOf('tutorial')
-const clone = join(base, 'clone')
+/** Empty, because a reader has only the executable. */
+const cwd = join(base, 'reader')
 const copiedBackups = join(base, 'backups')
-const terminal = { cwd: clone, env: { HOLDFAST_HOME: homeFolder, KUBECONFIG: kubeconfigFile } }
+const terminal = { cwd, env: { HOLDFAST_HOME: homeFolder, KUBECONFIG: kubeconfigFile } }
 
 beforeAll(() => {
-  mkdirSync(clone)
-  for (const name of ['holdfast', 'examples']) symlinkSync(join(project, name), join(clone, name))
+  mkdirSync(cwd)
 })
 
 const renamed = (text: string): string => text.replaceAll(/\b(tutorial|try)\b/g, clusterName)
@@ -40,6 +41,7 @@ const shapeOf = (line: string): string =>
   line
     .replace(/(Passed: h|H)ealed without losing an acknowledged write.*/, 'healed')
     .replaceAll(/\b(master-[a-c]|nodes)-[a-z0-9]{5}\b/g, (name) => name.slice(0, 5))
+    .replace(/\bpvc-\S+/, 'pvc')
     .replace(/zone [a-c]/, 'zone')
     .replace(/writes lost +0 /, 'no writes lost ')
     .replaceAll(/\b\d[\d.]* ?(ms|s|min|m\d+s|m)\b/g, 'TIME')
@@ -82,6 +84,7 @@ const backupOfMain = async (): Promise<string> =>
 const examples: Record<string, () => string | Promise<string>> = {
   'master-b-x7k2p': async () => (await masterOf('b')).id,
   'main-20261217t193005z': backupOfMain,
+  'my-app.tar': probeArchive,
   '/mnt/backups': () => copiedBackups,
   '14:05': () => 'latest',
   NAME: () => 'guard',
