@@ -64,6 +64,7 @@ test('the keyboard is enough: a refused button says why and does nothing, and an
   const { url, actions } = await serveStandIn(viewOf({ silent: 'b' }))
   const page = await open(`${url}&cluster=try`)
   await headline(page, /Recovering: waiting for etcd main on master-b, \d+ s/)
+  await expectUsable(page, 'recovering')
 
   await pressOn(page, 'Actions')
   await pressOn(page, 'Stop etcd-main')
