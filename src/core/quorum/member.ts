@@ -6,7 +6,7 @@ import { othersHaveQuorum, whenStuck } from './stuck.ts'
 export type { ClusterView, Disk, MemberObservation, MemberStep, ViewedMember } from './observation.ts'
 
 /**
- * Decides what an etcd member does next. The first matching rule wins; docs/contributing/etcd.md has the table.
+ * Decides what an etcd member does next. The first matching rule wins; docs/contributing/etcd.md explains why.
  *
  * The rules compare three sources: the state store (the genesis and seat records), the stamp on the member's disk, and
  * etcd's member list. The store may have been rolled back, and the disk may be empty or an old copy, so neither is
