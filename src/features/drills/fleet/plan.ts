@@ -143,7 +143,7 @@ export function planKill(
   if (separated.length > 0 && !leaveDataBehind) {
     const losses = separated.map((app) => `${app.name} would permanently leave ${member} without ${app.data}`)
     throw new HoldfastError('drill-refused', `Refusing to run ${killCluster.name}: ${losses.join('; ')}`, {
-      remedy: `To accept that, add --leave-data-behind. Otherwise, specify another member with --on, or pin the application: see docs/fleets.md, "Applications with data".`,
+      remedy: `To accept that, add --leave-data-behind. Otherwise, specify another member with --on, or pin the application: see docs/fleets.md, "Stateful applications".`,
     })
   }
   const failing = failingChecks(before.checks)
