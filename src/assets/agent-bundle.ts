@@ -36,10 +36,9 @@ export async function bundleAgent(entry: string, cache: string): Promise<AgentBu
       // CommonJS loads only the parts of Node that are used; `import ... from 'node:http'` loads the whole module.
       format: 'cjs',
       // V8 keeps the source in memory, at two bytes per character if any comment has one outside Latin-1, so strip
-      // comments and whitespace. Keep names, for readable stack traces in the journal.
+      // comments and whitespace. Identifiers stay, for readable stack traces in the journal.
       minifyWhitespace: true,
       lineLimit: 200,
-      keepNames: true,
       legalComments: 'none',
       logLevel: 'silent',
     })

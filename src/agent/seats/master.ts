@@ -46,6 +46,7 @@ import {
   writeApiserverFiles,
 } from './kubernetes.ts'
 import {
+  hasWebhooks,
   isUsingOtherApiservers,
   returnToOwnApiserver,
   useOtherApiservers,
@@ -134,7 +135,14 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
       )
       recordEvent('ApiserverReady', `the apiserver on seat ${seat} is ready`)
     })
-  if (early) await waitForNetwork(context, early.api, () => early.nodes()?.get(context.identity.machineId))
+  if (
+    early &&
+    (await early
+      .api()
+      .then(hasWebhooks)
+      .catch(() => true))
+  )
+    await waitForNetwork(context, early.api, () => early.nodes()?.get(context.identity.machineId))
   await apiserver()
   void keepApiserver(main, apiserver)
   void keepTrying(context, 'kubelet', () => restartKubeletIfUncertified(kubeletSince), maxBackoffMs)

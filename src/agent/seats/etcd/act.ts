@@ -9,7 +9,7 @@ import { folders } from '../../context.ts'
 import { recordMemberStep } from '../../events/record.ts'
 import { withSettings } from '../own-settings.ts'
 import type { ObservedMember, Observer } from './observe.ts'
-import { startBootstrap, startPod, stopEtcd } from './process.ts'
+import { getsSmallSnapshot, receiveSnapshot, startBootstrap, startPod, stopEtcd } from './process.ts'
 import { bootstrapMemberIds, changeMember, type EtcdSeat, seatOfPeerUrl } from './seat.ts'
 import { dataDir, setAside, stampDisk } from './volumes.ts'
 
@@ -72,6 +72,9 @@ async function changeOwn(
         observer.founded()
         return startBootstrap(flags(at, observed, genesis.value, hostDir))
       }
+      const isNewLearner = disk.data === 'none' && observed.observation.running === 'no'
+      if (isNewLearner && observed.data && getsSmallSnapshot(observed.data, genesis.value))
+        await receiveSnapshot(flags(at, observed, genesis.value, hostDir))
       return startPod(flags(at, observed, genesis.value, '/var/lib/etcd'), at.image, hostDir, (pod) =>
         withSettings(at.context, 'etcd', pod),
       )

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../../base/errors.ts'
 import { isTooNew } from '../../../base/format.ts'
-import { decideMember } from '../../../core/quorum/member.ts'
+import { decideMember, type MemberStep } from '../../../core/quorum/member.ts'
 import { EtcdError } from '../../../kube/etcd/errors.ts'
 import { podName } from '../../../kube/etcd/static-pod.ts'
 import { StoreConflictError, StoreUnavailableError } from '../../../state/store/store.ts'
@@ -40,32 +40,35 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
   let written = false
   let isWoken = false
   let wasIdle = false
+  let lastStep: MemberStep['do'] | undefined
 
-  /** Returns true if the member is healthy and the next observation can wait. */
-  async function turn(): Promise<boolean> {
+  /** Returns `idle` if the member is healthy, and `advanced` after a step that the next one can follow immediately. */
+  async function turn(): Promise<'idle' | 'busy' | 'advanced'> {
     if (isStopped(podName(at.etcd))) {
       votes = false
       at.context.reportWaiting(part, undefined)
-      return false
+      return 'busy'
     }
     const observed = await observer.observe()
     if ('waiting' in observed) {
       at.context.reportWaiting(part, observed.waiting)
-      return false
+      return 'busy'
     }
     const step = decideMember(observed.observation)
+    const isRepeated = step.do === lastStep
+    lastStep = step.do
     if (step.do === 'add-learner' && (await lacksImage(at.image))) {
       // etcd allows only one learner, so one that cannot start would hold up the other seats.
       at.context.reportWaiting(part, `cannot add a member: image ${at.image} is missing`)
       await sleep(imagePauseMs)
-      return false
+      return 'busy'
     }
     at.context.reportWaiting(part, step.do === 'idle' ? undefined : `${step.do}: ${step.reason}`)
     const { running, cluster } = observed.observation
     // The records may come from the store's cache, so observe again before acting on them.
     const mustObserveAgain = wasIdle && step.do !== 'idle' && Boolean(at.context.provider.restMs)
     wasIdle = step.do === 'idle'
-    if (mustObserveAgain) return false
+    if (mustObserveAgain) return 'busy'
     // An unhealthy member may be replaced by one with another address.
     if (!cluster?.members.every(({ healthy }) => healthy)) at.context.wake()
     written ||= cluster?.written === true
@@ -75,14 +78,15 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
     if (step.do === 'set-aside' || step.do === 'restart') votes = false
     // Polling faster does not help a member that has been stuck for a long time.
     const settled = votes || (observed.observation.stalled?.ms ?? 0) > startupMs
-    if (step.do === 'idle') return running === 'pod' && cluster !== undefined && settled
+    if (step.do === 'idle') return running === 'pod' && cluster !== undefined && settled ? 'idle' : 'busy'
     if (step.do === 'refuse' || step.do === 'stop') recordMemberStep(at.etcd, step)
     else if (step.do !== 'wait') await actOn(at, observer, step, observed)
     // Give the member a moment. If it exits immediately, it must not be started ten times a second.
     if (step.do === 'found') await sleep(bootstrapPauseMs)
     // A bootstrap member has already responded and will be back as a pod shortly. The apiserver waits for it.
-    if (step.do === 'start' && running === 'founding') votes = true
-    return false
+    if (step.do === 'start' && running === 'founding' && observed.observation.record.state !== 'learner')
+      votes = true
+    return isRepeated || step.do === 'wait' ? 'busy' : 'advanced'
   }
 
   const loop = async (): Promise<never> => {
@@ -90,13 +94,16 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
     for (;;) {
       let isIdle = false
       try {
-        isIdle = await turn()
+        const outcome = await turn()
+        if (outcome === 'advanced') continue
+        isIdle = outcome === 'idle'
       } catch (error) {
         at.context.reportWaiting(
           part,
           isExpected(error) ? messageOf(error) : `unexpected: ${messageOf(error)}`,
         )
-        await sleep(busyPauseMs * 2)
+        // After a conflict, the other seat's record is already there.
+        if (!(error instanceof StoreConflictError)) await sleep(busyPauseMs * 2)
       }
       // This also spaces out bursts of wake-ups. Only a member that does not vote yet has an apiserver waiting for it.
       await sleep(votes && wasIdle ? votingPauseMs : busyPauseMs)

@@ -31,6 +31,8 @@ export interface ObservedMember {
   observation: MemberObservation
   genesis: { value: Genesis; revision: number } | undefined
   members: readonly { peerUrls: string[] }[]
+  /** The other members' data, if they responded. */
+  data: Pick<Viewed, 'applied' | 'sizeBytes'> | undefined
   seat: SeatRecord
 }
 
@@ -135,6 +137,7 @@ export function observeEtcd(at: EtcdSeat): Observer {
       genesis:
         genesis && recalled.stored ? { value: genesis, revision: recalled.stored.revision } : undefined,
       members: viewed?.members ?? [],
+      data: viewed,
       seat: own.record,
       observation: {
         seat,

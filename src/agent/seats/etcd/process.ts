@@ -1,3 +1,6 @@
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { until } from '../../../base/until.ts'
 import { type MemberFlags, memberFlags } from '../../../kube/etcd/member-flags.ts'
 import { podName, renderEtcdPod } from '../../../kube/etcd/static-pod.ts'
 import type { EtcdName } from '../../../spec/types.ts'
@@ -23,7 +26,35 @@ export async function runningAs(etcd: EtcdName): Promise<'no' | 'founding' | 'po
  * Runs etcd once, outside of Kubernetes, until the cluster is recorded as formed. A static pod never has
  * `--initial-cluster-state=new`, so a restart with a lost disk cannot bootstrap a second cluster.
  */
-export async function startBootstrap(member: MemberFlags): Promise<void> {
+export const startBootstrap = (member: MemberFlags): Promise<void> =>
+  // Nothing is served yet, so an early election does no harm. The default takes one to two seconds.
+  startUnit({ ...member, initialState: 'new' }, ['--heartbeat-interval=20', '--election-timeout=200'])
+
+const smallSnapshot = { maxBytes: 256 * 2 ** 20, timeoutMs: 15_000, everyMs: 50 }
+
+/** A leader sends a snapshot if its data was restored, or once it has compacted its log, after 100 entries. Pure. */
+export const getsSmallSnapshot = (
+  { applied, sizeBytes }: { applied: number; sizeBytes: number },
+  { generation }: { generation: number },
+): boolean => (generation > 1 || applied > 110) && sizeBytes <= smallSnapshot.maxBytes
+
+/**
+ * Runs a new learner outside of Kubernetes until it has stored the leader's snapshot. A starting member proposes its own
+ * name, and serves only after it has applied that entry. The snapshot often contains the entry already, and the member
+ * then waits for a timeout of seven seconds (`publishV3` in etcd's server/etcdserver/server.go). Its next start, as a
+ * pod, needs no snapshot. If this fails or times out, the pod gets the snapshot itself.
+ */
+export async function receiveSnapshot(member: MemberFlags): Promise<void> {
+  await startUnit({ ...member, initialState: 'existing' })
+  await until(async () => {
+    const names = await readdir(join(member.dataDir, 'member/snap')).catch((): string[] => [])
+    const has = (ending: string): boolean => names.some((name) => name.endsWith(ending))
+    // etcd renames the received database once the snapshot is recorded in its WAL.
+    return (has('.snap') && !has('.snap.db')) || (await runningAs(member.etcd)) === 'no'
+  }, smallSnapshot)
+}
+
+async function startUnit(member: MemberFlags, extraFlags: readonly string[] = []): Promise<void> {
   await command('systemd-run', [
     `--unit=${bootstrapUnit(member.etcd)}`,
     '--collect',
@@ -35,10 +66,8 @@ export async function startBootstrap(member: MemberFlags): Promise<void> {
     // Everything acknowledged is already on disk.
     '--property=KillSignal=SIGKILL',
     '/opt/holdfast/bin/etcd',
-    ...memberFlags({ ...member, initialState: 'new' }),
-    // Nothing is served yet, so an early election does no harm. The default takes one to two seconds.
-    '--heartbeat-interval=20',
-    '--election-timeout=200',
+    ...memberFlags(member),
+    ...extraFlags,
   ])
 }
 

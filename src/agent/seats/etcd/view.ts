@@ -17,6 +17,8 @@ export interface EtcdWatch {
         clusterId: string
         /** The highest applied index among the members that responded. */
         applied: number
+        /** The size of their largest database. */
+        sizeBytes: number
       }
     | undefined
   >
@@ -124,6 +126,7 @@ export async function watchEtcd(
         members: found.list,
         clusterId: found.clusterId,
         applied: Math.max(0, ...states.map(({ raftAppliedIndex }) => raftAppliedIndex)),
+        sizeBytes: Math.max(0, ...states.map(({ dbSizeBytes }) => dbSizeBytes)),
       }
     },
   }

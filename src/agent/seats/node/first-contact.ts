@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { parseDocument } from 'yaml'
 import { ports } from '../../../base/constants.ts'
 import { until } from '../../../base/until.ts'
+import { minorOf } from '../../../core/plan/versions.ts'
 import { controllers } from '../../../core/quorum/components.ts'
 import { webhookPaths } from '../../../kube/api/admission.ts'
 import { fromKubeconfig, type KubeApi } from '../../../kube/api/api.ts'
@@ -15,12 +16,16 @@ import { type AgentContext, adminConf, kubeletConf } from '../../context.ts'
 import { writeDurably } from '../../files.ts'
 import { networkOf } from '../../node/node-watch.ts'
 import { manifestOf } from '../../static-pod.ts'
+import { type Marker, readMarker } from '../duties/cluster-phases.ts'
 
 /*
  * An apiserver reaches webhooks through its machine's pod network, which needs a Node, which may need the webhooks. So
  * in a cluster that has webhooks, a booting master's kubelet first talks to the other apiservers, and its own apiserver
  * starts once the network is up. Until then that apiserver gets no traffic from the endpoint or the `kubernetes`
  * Service, and no controller can become leader through it.
+ *
+ * Without webhooks, the apiserver does not wait, but an early Node still helps: an apiserver that cannot reach pods
+ * keeps marking aggregated APIs as unavailable, and the others keep undoing that.
  */
 
 const probeTimeoutMs = 3_000
@@ -40,12 +45,15 @@ export async function hasWebhooks(api: Pick<KubeApi, 'each'>): Promise<boolean> 
   return found > 0
 }
 
-/** Call before kubelet starts. Does nothing unless other apiservers respond and there are webhooks. */
-export async function useOtherApiservers({ identity }: AgentContext): Promise<void> {
+/** Call before kubelet starts. Does nothing unless other apiservers respond. */
+export async function useOtherApiservers({ identity, cluster }: AgentContext): Promise<void> {
   if (await isListening(identity.address)) return
   const api = await fromKubeconfig(adminConf)
+  // Only webhooks justify a kubelet that is newer than its apiserver.
+  const isSameMinor = (marker?: Marker): boolean =>
+    marker !== undefined && minorOf(marker.version) === minorOf(cluster.spec.kubernetesVersion)
+  const ask = async (): Promise<boolean> => (await hasWebhooks(api)) || isSameMinor(await readMarker(api))
   // The endpoint may still route a connection to the failed master. Without any apiserver it fails immediately.
-  const ask = (): Promise<boolean> => hasWebhooks(api)
   const isNeeded = await ask()
     .catch(ask)
     .catch(ask)
