@@ -25,6 +25,8 @@ WatchdogSignal=SIGKILL
  * each sandbox would fail with "can't get final child's PID from pipe: EOF". Elsewhere it changes nothing, because
  * containerd has -999 and no pod asks for less than -998.
  *
+ * By default, containerd asks every shim for its CPU usage once a second. kubelet samples every ten seconds.
+ *
  * containerd uses AppArmor only if the kernel has it and /sbin/apparmor_parser exists. Machines that share their
  * host's kernel turn it off, because its profiles would be loaded for the whole host.
  */
@@ -50,6 +52,7 @@ disabled_plugins = ['io.containerd.nri.v1.nri', 'io.containerd.tracing.processor
 [plugins.'io.containerd.cri.v1.runtime']
   restrict_oom_score_adj = true
   disable_apparmor = ${!appArmor}
+  stats_collect_period = '10s'
   [plugins.'io.containerd.cri.v1.runtime'.containerd]
     default_runtime_name = 'runc'
     [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]
