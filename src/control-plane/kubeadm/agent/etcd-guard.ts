@@ -2,6 +2,8 @@ import { rm } from 'node:fs/promises'
 import { command } from '../../../agent/command.ts'
 import { readIfThere, writeDurably, writeIfChanged } from '../../../agent/files.ts'
 import { until } from '../../../base/until.ts'
+import { fromKubeconfig } from '../../../kube/api/api.ts'
+import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { dataFolderIn } from '../../../kube/kubeadm/static-pod.ts'
 import { guardFile, manifestWithoutData, originalEtcdManifest } from '../host/paths.ts'
 import { forcesNewCluster, withoutBootstrap } from '../manifests/etcd-guard.ts'
@@ -22,35 +24,51 @@ ExecStartPre=-/bin/sh -c '! grep -qsxE " *path: ${folder}/?" ${manifest} || [ -d
 }
 
 /** Restarts etcd with a manifest that cannot bootstrap a new cluster if the data is ever lost. */
-export async function forbidBootstrap(): Promise<void> {
+export async function forbidBootstrap({ node }: { node: string }): Promise<void> {
   const present = await readIfThere(manifestPath('etcd'))
   if (present === undefined || withoutBootstrap(present) === present) return
   await writeDurably(originalEtcdManifest, present)
-  await restartEtcd(withoutBootstrap(present))
+  await restartEtcd(node, withoutBootstrap(present))
 }
 
 /** Undoes `forbidBootstrap`, unless the manifest has changed since. */
-export async function restoreEtcdManifest(): Promise<void> {
+export async function restoreEtcdManifest({ node }: { node: string }): Promise<void> {
   const original = await readIfThere(originalEtcdManifest)
   const present = await readIfThere(manifestPath('etcd'))
   if (original !== undefined && withoutBootstrap(original) === present && !forcesNewCluster(original))
-    await restartEtcd(original)
+    await restartEtcd(node, original)
   await rm(originalEtcdManifest, { force: true })
 }
 
 const waitOptions = { timeoutMs: 2 * 60_000, everyMs: 200 }
+/** kubelet usually cleans up after a terminated pod within this time. */
+const cleanup = { timeoutMs: 2_500, everyMs: 200 }
+
+/**
+ * If the old pod is still terminating, kubelet retries the new one only after 10 to 15 s (`allowPodStart` in
+ * pkg/kubelet/pod_workers.go), or when the mirror pod is deleted. It would replace that mirror pod anyway.
+ */
+async function deleteMirrorPod(node: string): Promise<void> {
+  const api = await fromKubeconfig(inKubernetes('kubelet.conf'), { timeoutMs: 3_000 })
+  await api
+    .delete(`/api/v1/namespaces/kube-system/pods/etcd-${node}`, { gracePeriodSeconds: 0 })
+    .finally(api.close)
+}
 
 /**
  * The apiserver uses only the local member, so it finishes its requests first. Both manifests stay in place, so kubelet
  * restarts the pods even if this task is killed.
  */
-async function restartEtcd(manifest: string): Promise<void> {
+async function restartEtcd(node: string, manifest: string): Promise<void> {
   const old = processOf('etcd')
   const runsAgain = (): boolean => ![old, undefined].includes(processOf('etcd'))
   await releaseVip()
   await restartApiserver()
   await writeManifest('etcd', manifest)
-  if (await until(runsAgain, waitOptions)) return
+  if (await until(() => processOf('etcd') !== old, waitOptions)) {
+    if (!(await until(runsAgain, cleanup))) await deleteMirrorPod(node).catch(() => {})
+    if (await until(runsAgain, waitOptions)) return
+  }
   // kubelet keeps the old pod until it has reached an apiserver once.
   await command('systemctl', ['restart', 'kubelet'])
   if (!(await until(runsAgain, waitOptions)))

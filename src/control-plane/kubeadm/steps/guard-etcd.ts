@@ -31,4 +31,6 @@ const restartMember = (
   name: string,
   task: 'forbid-founding' | 'restore-etcd-manifest',
 ): Promise<void> =>
-  restartMaster(context, name, ['etcd', 'kube-apiserver'], (host) => context.agents.run(host, task))
+  restartMaster(context, name, ['etcd', 'kube-apiserver'], (host) =>
+    context.agents.run(host, task, { node: name }),
+  )
