@@ -1,7 +1,20 @@
+import { readFileSync } from 'node:fs'
 import { basename } from 'node:path'
-import { readIfThere, writeDurably as writeAside } from '../base/system/files.ts'
+import { ignoreErrno } from '../base/errors.ts'
+import { readIfThere as readInThreadPool, writeDurably as writeAside } from '../base/system/files.ts'
 
-export { readIfThere }
+/**
+ * Loops poll many small files, and the thread pool costs several times more than reading them. Only data disks, which
+ * may hang, are read there.
+ */
+export async function readIfThere(path: string): Promise<string | undefined> {
+  if (!/^\/(etc|run)\//.test(path)) return readInThreadPool(path)
+  try {
+    return readFileSync(path, 'utf8')
+  } catch (error) {
+    return ignoreErrno('ENOENT', 'ENOTDIR')(error)
+  }
+}
 
 /** Only this process writes these files, so a temporary file left by a crash is overwritten next time. */
 export const writeDurably = (path: string, content: string, mode = 0o600): Promise<void> =>

@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { folders } from '../context.ts'
 
@@ -14,8 +14,6 @@ export const etcdFiles: EtcdFiles = {
 export async function readEtcdClientPki(
   files = etcdFiles,
 ): Promise<{ ca: string; cert: string; key: string }> {
-  const [ca = '', cert = '', key = ''] = await Promise.all(
-    [files.ca, files.clientCert, files.clientKey].map((file) => readFile(file, 'utf8')),
-  )
-  return { ca, cert, key }
+  const read = (file: string): string => readFileSync(file, 'utf8')
+  return { ca: read(files.ca), cert: read(files.clientCert), key: read(files.clientKey) }
 }

@@ -22,14 +22,10 @@ export async function runningSocket(): Promise<string | undefined> {
   return existsSync(knownSocket) ? knownSocket : undefined
 }
 
-export const closeEveryMs = 1_000
-
 /** Closes connections to apiservers that are down. A no-op on workers that use a shared load balancer. */
-export function sessionKeeper(): () => Promise<void> {
-  return async () => {
-    const socket = await runningSocket()
-    if (socket) await closeDeadSessionsAt(socket)
-  }
+export async function closeDeadSessions(): Promise<void> {
+  const socket = await runningSocket()
+  if (socket) await closeDeadSessionsAt(socket)
 }
 
 /** A redirect to a stopped load balancer would cut this host off from its apiserver. */

@@ -1,11 +1,12 @@
 import { rm } from 'node:fs/promises'
 import { command } from '../../../agent/command.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/client-pki.ts'
+import { readIfThere } from '../../../agent/files.ts'
 import { print, reportWaiting } from '../../../agent/program.ts'
 import { attempt } from '../../../agent/scheduler.ts'
 import { ports } from '../../../base/constants.ts'
 import { messageOf } from '../../../base/errors.ts'
-import { readIfThere, writeDurably } from '../../../base/system/files.ts'
+import { writeDurably } from '../../../base/system/files.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
 import { poolAmong } from '../../../spec/host-roles.ts'
 import { textsOf } from '../../../state/store/settings.ts'
@@ -14,7 +15,7 @@ import { agentUnit, powerFile, settingsFile, specFile } from '../host/paths.ts'
 import { type Revision, tryParseRevision } from '../host/revision.ts'
 import { type AgentSettings, clusterIn, isSameSettings, settingsFormat } from '../host/settings.ts'
 import { snapshotKeyFile, snapshotKeyOf } from '../pki/snapshot-key.ts'
-import { ownUrl } from './etcd.ts'
+import { ownMember, ownUrl } from './etcd.ts'
 import { lockHolder } from './own-state.ts'
 import { publishedRevisions, type ReplicatedFile, type ReplicationClient, replicate } from './replication.ts'
 
@@ -97,8 +98,8 @@ async function writeFencing(spec: Revision): Promise<true> {
 /** Without healing, no other loop is connected to etcd. Other checks report it if etcd is down. */
 export async function catchUpAlone(catchUp: CatchUp, { pool = [] }: AgentSettings): Promise<'skipped'> {
   const peers = pool.map(({ address }) => `https://${address}:${ports.etcd.main.client}`)
-  const client = etcdClient({ endpoints: ownUrl() ? [ownUrl()] : peers, ...(await readEtcdClientPki()) })
-  await catchUp(client, true).catch(() => {})
-  client.close()
+  const remote = ownUrl() ? undefined : etcdClient({ endpoints: peers, ...(await readEtcdClientPki()) })
+  await catchUp(remote ?? (await ownMember()), true).catch(() => {})
+  remote?.close()
   return 'skipped'
 }

@@ -15,19 +15,22 @@ import { keptManifests, ownManifests, processOf } from './static-pods.ts'
 export const ownUrl = (): string =>
   flagIn(ownManifests(), 'etcd', 'advertise-client-urls')?.split(',')[0] ?? ''
 
-/** The member on this host. The caller closes it. */
-export const ownMember = async (): Promise<EtcdClient> =>
-  etcdClient({ endpoints: [ownUrl()], ...(await readEtcdClientPki()) })
+let kept: { key: string; client: EtcdClient } | undefined
 
-export async function withOwnMember<T>(action: (client: EtcdClient) => Promise<T>): Promise<T> {
-  const client = await ownMember()
-  return action(client).finally(() => client.close())
+/** The member on this host. Callers share its connections, until a certificate renewal or a role change. */
+export async function ownMember(): Promise<EtcdClient> {
+  const connection = { endpoints: [ownUrl()], ...(await readEtcdClientPki()) }
+  const key = JSON.stringify(connection)
+  if (kept?.key !== key) {
+    kept?.client.close()
+    kept = { key, client: etcdClient(connection) }
+  }
+  return kept.client
 }
 
-/** Reconnects for each call, so that it survives certificate renewals and role changes. */
 export const ownKeys: Pick<EtcdClient, 'get' | 'putIfRevision'> = {
-  get: (...request) => withOwnMember((client) => client.get(...request)),
-  putIfRevision: (...request) => withOwnMember((client) => client.putIfRevision(...request)),
+  get: async (...request) => (await ownMember()).get(...request),
+  putIfRevision: async (...request) => (await ownMember()).putIfRevision(...request),
 }
 
 /** Stable for the lifetime of the cluster. */

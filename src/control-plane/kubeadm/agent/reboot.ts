@@ -54,18 +54,14 @@ async function prepareReboot(): Promise<string | undefined> {
   if (pause) return pause
   if (await lockHolder()) return 'a drill is running'
   const own = await ownMember()
-  try {
-    const [{ memberId }, { members }] = await Promise.all([own.status(), own.memberList()])
-    const voters = await Promise.all(members.filter(({ isLearner }) => !isLearner).map(observeVoter))
-    const self = voters.find(({ id }) => id === memberId)
-    const reason = self ? whyNeeded(voters, self.name) : 'its etcd member is not a voter yet'
-    const replacement = voters.find((one) => one !== self && one.serves && one.isReady)
-    if (!reason && replacement && (await own.status()).leaderId === memberId)
-      await own.moveLeader(replacement.id)
-    return reason
-  } finally {
-    own.close()
-  }
+  const [{ memberId }, { members }] = await Promise.all([own.status(), own.memberList()])
+  const voters = await Promise.all(members.filter(({ isLearner }) => !isLearner).map(observeVoter))
+  const self = voters.find(({ id }) => id === memberId)
+  const reason = self ? whyNeeded(voters, self.name) : 'its etcd member is not a voter yet'
+  const replacement = voters.find((one) => one !== self && one.serves && one.isReady)
+  if (!reason && replacement && (await own.status()).leaderId === memberId)
+    await own.moveLeader(replacement.id)
+  return reason
 }
 
 /** A master's load balancer passes other nodes' connections through to its local apiserver. */

@@ -18,7 +18,7 @@ import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../../../k
 import * as paths from '../host/paths.ts'
 import { withoutBootstrap } from '../manifests/etcd-guard.ts'
 import { useLocalApiserver } from './endpoint.ts'
-import { clusterUuid, copyEtcdTools, shortfallMb, withOwnMember } from './etcd.ts'
+import { clusterUuid, copyEtcdTools, ownMember, shortfallMb } from './etcd.ts'
 import { setAside } from './master.ts'
 import { startKubeVip } from './other-pods.ts'
 import { forgetCluster, readMemory } from './own-state.ts'
@@ -159,7 +159,9 @@ async function revisionIn(file: string, isRunning: boolean): Promise<number> {
     const stdout = await command('etcdutl', args, { timeoutMs: timeLimitMs(statSync(file).size) })
     return (JSON.parse(stdout) as { revision: number }).revision
   }
-  const status = await withOwnMember((client) => client.status()).catch(() => undefined)
+  const status = await ownMember()
+    .then((client) => client.status())
+    .catch(() => undefined)
   if (status) return status.revision
   // A running member locks its file even if it hangs, and etcdutl would wait for that lock.
   const copy = `${paths.stateFolder}/etcd-locked.db`

@@ -39,12 +39,12 @@ import { backupsInFolder } from '../../../state/backups/folder.ts'
 import { repairDuty } from '../../../state/store/heartbeats.ts'
 import { agentUnit, backupsFolder, manifestPlaces, spareManifests, statusFile } from '../host/paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../host/settings.ts'
-import { closeEveryMs, keepRedirect, sessionKeeper } from './balancer.ts'
+import { closeDeadSessions, keepRedirect } from './balancer.ts'
 import { type CatchUp, catchUpAlone, catchUpPart, specFollower } from './catch-up.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { stopPublisher } from './components.ts'
 import { keepEndpointName } from './endpoint.ts'
-import { keepEtcdTools, ownKeys, ownMember, ownUrl, withOwnMember } from './etcd.ts'
+import { keepEtcdTools, ownKeys, ownMember, ownUrl } from './etcd.ts'
 import { powerKeeper } from './fencing.ts'
 import { powerUndoer } from './fencing-undo.ts'
 import { ownSettings } from './files.ts'
@@ -88,8 +88,8 @@ export async function runResident(): Promise<void> {
   void keepRegistered(context, hostNode({ name: node, role, hasPlugin: !hasPodNetwork }, isVoter))
   void publishHostReport(settings)
   loop('name of the endpoint', 5_000, keepEndpointName)
-  loop('load balancer', closeEveryMs, sessionKeeper())
-  loop('redirect', 5_000, keepRedirect)
+  loop('load balancer', 2_000, closeDeadSessions)
+  loop('redirect', 15_000, keepRedirect)
   loop('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
   if (stored.role === 'master' || stored.pool)
     await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), node)])
@@ -190,13 +190,9 @@ function certificateKeeper(): () => Promise<void> {
 /** Whether the local member is the leader, and the voters' client URLs. @throws EtcdError without quorum */
 async function roleInEtcd(): Promise<{ leads: boolean; urls: string[] }> {
   const client = await ownMember()
-  try {
-    const [{ memberId, leaderId }, { members }] = await Promise.all([client.status(), client.memberList()])
-    const voters = members.filter(({ isLearner }) => !isLearner)
-    return { leads: memberId === leaderId, urls: voters.map(({ clientUrls }) => clientUrls[0] ?? '') }
-  } finally {
-    client.close()
-  }
+  const [{ memberId, leaderId }, { members }] = await Promise.all([client.status(), client.memberList()])
+  const voters = members.filter(({ isLearner }) => !isLearner)
+  return { leads: memberId === leaderId, urls: voters.map(({ clientUrls }) => clientUrls[0] ?? '') }
 }
 
 const isLeader = (): Promise<boolean> =>
@@ -231,9 +227,9 @@ function spaceKeeper(node: string, { spec }: ClusterSpec): () => Promise<void> {
   const last: LastAttempt = {}
   return async () => {
     // Other parts report a member that is down.
-    await withOwnMember(async (own) =>
-      publishDiskSpace(own, node, await freeBytes(dataFolderIn(ownManifests()))),
-    ).catch(() => {})
+    await ownMember()
+      .then(async (own) => publishDiskSpace(own, node, await freeBytes(dataFolderIn(ownManifests()))))
+      .catch(() => {})
     const { leads, urls } = await roleInEtcd().catch(() => ({ leads: false, urls: [] }))
     if (!leads) return
     const tls = await readEtcdClientPki()

@@ -29,7 +29,7 @@ import type { ObservedCluster } from '../observe/observe.ts'
 import { remedyFor } from '../preflight/balancer.ts'
 import { connected, type StepContext } from './step-context.ts'
 
-/** Each worker has a load balancer, so their health checks add up. */
+/** Each node has a load balancer, so their health checks add up. */
 const checkIntervalMs = 2_000
 
 const { table, script: redirectFile } = redirect
@@ -100,7 +100,8 @@ export async function startBalancer(
   const config = renderHaproxy({
     endpoint,
     apiserverPort: port,
-    ...(master ? { isTransparent: true } : { checkIntervalMs }),
+    isTransparent: master !== undefined,
+    checkIntervalMs,
     checkIdentity: { file: await identityFor(host, ready) },
     ...(master?.shared ? { health: { port: healthPort, address: ownApiserver } } : {}),
     slots: assignSlots(
