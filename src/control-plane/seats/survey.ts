@@ -90,7 +90,11 @@ async function observeSeats(
 ): Promise<ObservedSeats> {
   const { machines } = await context.inventory()
   const masters = machines.filter(({ role, state }) => role === 'master' && state === 'running')
-  const found = await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))
+  // Without quorum, each etcd cluster takes a whole timeout to observe. The context keeps the results.
+  const [found] = await Promise.all([
+    Promise.all(masters.map((machine) => copiesOn(cloud, machine))),
+    Promise.allSettled(ETCD_NAMES.map((etcd) => context.etcd(etcd))),
+  ])
   const seats = await readSeatRecords(store, cluster)
   const uuid = (await context.genesis('main'))?.uuid
   const backups = uuid === undefined ? [] : await backupsOf(uuid)
