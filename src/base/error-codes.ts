@@ -108,7 +108,7 @@ export const errorCodes = {
       badInput,
       "`host adopt` cannot reach the API because the master's certificates have expired",
     ],
-    'nothing-to-undo': [badInput, 'this workstation has no record of converting the cluster'],
+    'nothing-to-undo': [badInput, 'there is no record of a conversion'],
     'host-unreachable': 'a host is unreachable over SSH, or the connection was lost',
     'host-login-failed': 'a host rejected the SSH login, or `sudo` requires a password',
     'host-key-unknown': 'the SSH host key is not known yet; see `--accept-new-host-keys`',
