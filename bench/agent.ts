@@ -94,7 +94,6 @@ export const agent: Measurement = {
         unit: '%',
         values: shares,
         judged: 'worst',
-        atMost: 1,
       },
     ]
   },

@@ -2,8 +2,6 @@ import { withKubeadmCluster } from './kubeadm.ts'
 import { type Measurement, median } from './measurement.ts'
 import { timeUp, warmUp } from './time-up.ts'
 
-const ownSharePercent = 11
-
 /** Compares `up` with plain kubeadm. The two alternate, so that both see the same noise. */
 export const bringUp: Measurement = {
   name: 'bring-up',
@@ -36,7 +34,6 @@ export const bringUp: Measurement = {
         unit: '%',
         values: own,
         judged: 'median',
-        atMost: ownSharePercent,
       },
       { name: 'plain kubeadm, machines already booted', unit: 's', values: theirs, judged: 'median' },
       {
@@ -44,6 +41,7 @@ export const bringUp: Measurement = {
         unit: 'times',
         values: [median(ours) / median(theirs)],
         judged: 'median',
+        atMost: 0.4,
       },
     ]
   },

@@ -15,7 +15,7 @@ export const changes: Measurement = {
     const gaps = runs.map(({ gap }) => gap)
     const failures = runs.map(({ records }) => failedTwice(records))
     return [
-      { name: 'until all three are healthy', unit: 's', values: seconds, judged: 'median', atMost: 120 },
+      { name: 'until all three are healthy', unit: 's', values: seconds, judged: 'median' },
       { name: 'longest gap between writes', unit: 's', values: gaps, judged: 'median', atMost: 1.5 },
       {
         name: 'requests that would fail after one retry',

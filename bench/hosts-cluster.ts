@@ -32,11 +32,11 @@ export interface HostsCluster {
 const cluster = 'farm'
 const commandTimeoutMs = 15 * 60_000
 
-/** Creates a cluster with three masters, and always removes its hosts. */
-export async function withHostsCluster<T>(
+/** Starts hosts with kubeadm installed, and always removes them. */
+export async function withHosts<T>(
   bench: Bench,
-  { role, spec }: { role: 'spare' | 'node'; spec(first: TestHost): object },
-  action: (cluster: HostsCluster) => Promise<T>,
+  count: number,
+  action: (hosts: TestHost[], operator: Bench, home: Home) => Promise<T>,
 ): Promise<T> {
   const folder = join(bench.folder, 'hosts')
   const hostsHome = (): Home => resolveHome({ ...process.env, HOLDFAST_HOME: join(folder, 'machines') })
@@ -48,24 +48,35 @@ export async function withHostsCluster<T>(
   await clear()
   try {
     const [home, operator] = [hostsHome(), await openBench({ ...bench, folder, cluster })]
-    bench.say('starting four hosts')
-    const hosts = await startHosts({ names: [...'abcd'].map((letter) => `host-${letter}`), home })
-    const opened = describeCluster(home, hosts, role, operator)
+    bench.say(`starting ${count} hosts`)
+    const names = [...'abcd'.slice(0, count)].map((letter) => `host-${letter}`)
+    const hosts = await startHosts({ names, home })
     try {
-      const file = await opened.declare(spec(opened.masters[0]))
-      await operator.holdfast(['create', '-f', file, '--accept-new-host-keys'])
-      await opened.follow('update', 'cluster', cluster, '--yes')
-      await opened.untilValid()
-      return await action(opened)
+      return await action(hosts, operator, home)
     } catch (error) {
       bench.say(messageOf(error))
-      await opened.showLogs()
+      await showLogs(operator, hosts)
       throw error
     }
   } finally {
     await clear()
   }
 }
+
+/** Creates a cluster with three masters, and always removes its hosts. */
+export const withHostsCluster = <T>(
+  bench: Bench,
+  { role, spec }: { role: 'spare' | 'node'; spec(first: TestHost): object },
+  action: (cluster: HostsCluster) => Promise<T>,
+): Promise<T> =>
+  withHosts(bench, 4, async (hosts, operator, home) => {
+    const opened = describeCluster(home, hosts, role, operator)
+    const file = await opened.declare(spec(opened.masters[0]))
+    await operator.holdfast(['create', '-f', file, '--accept-new-host-keys'])
+    await opened.follow('update', 'cluster', cluster, '--yes')
+    await opened.untilValid()
+    return action(opened)
+  })
 
 function describeCluster(
   home: Home,

@@ -1,36 +1,97 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { withConvertedCluster } from './conversion.ts'
 import { withKubeadmCluster } from './kubeadm.ts'
-import type { Bench, Measurement } from './measurement.ts'
-import { busiest, processorSeconds, secondsByProgram } from './processor.ts'
+import { type Bench, type Figure, type Measurement, median } from './measurement.ts'
+import { busiest, eventsProgram, processorSeconds, secondsByProgram } from './processor.ts'
 
-/** A new cluster takes its first backup after a minute, and its agents look more often at first. */
+/** A new cluster takes its first backup after a minute, and its agents poll more often at first. */
 const settleMs = 100_000
+const reconnectMs = 20_000
+const atMost = 1.15
 
-/** @returns how much of one core all programs use, in percent */
-async function idleShare({ idleSeconds, say }: Bench, name: string): Promise<number> {
-  await sleep(settleMs)
+/** Percent of one core. kubeadm's cluster has neither of the last two, so they are not part of the first. */
+type Usage = Record<'cluster' | 'events' | 'metricsServer', number>
+
+async function idleUsage({ idleSeconds, say }: Bench, name: string, afterMs = settleMs): Promise<Usage> {
+  await sleep(afterMs)
   const [before, bench] = [processorSeconds(), process.cpuUsage()]
   const used = await secondsByProgram(() => sleep(idleSeconds * 1000))
   // Reading /proc is no work of either cluster.
   const { user, system } = process.cpuUsage(bench)
-  say(`${name}: ${busiest(used)}`)
-  return (100 * (processorSeconds() - before - (user + system) / 1e6)) / idleSeconds
+  const percent = (seconds = 0): number => (100 * seconds) / idleSeconds
+  const total = percent(processorSeconds() - before - (user + system) / 1e6)
+  const [events, metricsServer] = [percent(used.get(eventsProgram)), percent(used.get('metrics-server'))]
+  say(`${name}, ${total.toFixed(1)} %: ${busiest(used)}`)
+  return { cluster: total - events - metricsServer, events, metricsServer }
 }
+
+const share = (name: string, rounds: readonly Usage[], part: keyof Usage = 'cluster'): Figure => ({
+  name: `${name}, share of one core`,
+  unit: '%',
+  values: rounds.map((usage) => usage[part]),
+  judged: 'median',
+})
+
+const compared = (ours: Figure, theirs: Figure): Figure[] => [
+  ours,
+  theirs,
+  {
+    name: 'ratio of the medians',
+    unit: 'times',
+    values: [median(ours.values) / median(theirs.values)],
+    judged: 'median',
+    atMost,
+  },
+]
 
 /** One after the other, because two clusters would share the processors' caches. */
 export const idle: Measurement = {
   name: 'idle',
-  title: 'An idle cluster of three masters and a worker vs. kubeadm',
-  runsOnce: true,
+  title: 'Idle CPU of three masters and a worker vs. kubeadm',
+  async run(bench) {
+    const ours: Usage[] = []
+    const theirs: Usage[] = []
+    for (let round = 1; round <= bench.rounds; round += 1) {
+      await bench.deleteCluster()
+      await withKubeadmCluster(bench, async ({ masters, worker }) => {
+        // These machines have Holdfast's containerd configuration. kubeadm's users have containerd's default.
+        for (const { host } of [...masters, worker]) {
+          await host.run(['sed', '-i', '/stats_collect_period/d', '/etc/containerd/config.toml'])
+          await host.run(['systemctl', 'restart', 'containerd'])
+        }
+        theirs.push(await idleUsage(bench, 'kubeadm'))
+      })
+      await bench.ensureCluster()
+      ours.push(await idleUsage(bench, 'Holdfast'))
+    }
+    return [
+      ...compared(share('Holdfast', ours), share('kubeadm', theirs)),
+      share('in addition: the events etcd', ours, 'events'),
+      share('in addition: metrics-server', ours, 'metricsServer'),
+    ]
+  },
+}
+
+/** Without its load balancer, each master uses its own apiserver. */
+export const idleConverted: Measurement = {
+  name: 'idle-converted',
+  title: 'Idle CPU of three converted masters, with and without Holdfast',
   async run(bench) {
     await bench.deleteCluster()
-    const theirs = await withKubeadmCluster(bench, () => idleShare(bench, 'kubeadm'))
-    await bench.ensureCluster()
-    const ours = await idleShare(bench, 'Holdfast')
-    return [
-      { name: 'Holdfast, CPU usage (share of one core)', unit: '%', values: [ours], judged: 'median' },
-      { name: 'kubeadm, CPU usage (share of one core)', unit: '%', values: [theirs], judged: 'median' },
-      { name: 'Holdfast to kubeadm', unit: 'times', values: [ours / theirs], judged: 'median', atMost: 1.25 },
-    ]
+    return withConvertedCluster(bench, async (masters) => {
+      const systemctl = (verb: string): Promise<unknown> =>
+        Promise.all(
+          masters.map(({ host }) => host.run(['systemctl', verb, 'holdfast-balancer', 'holdfast-agent'])),
+        )
+      const ours: Usage[] = []
+      const theirs: Usage[] = []
+      for (let round = 1; round <= bench.rounds; round += 1) {
+        await systemctl('start')
+        ours.push(await idleUsage(bench, 'with Holdfast'))
+        await systemctl('stop')
+        theirs.push(await idleUsage(bench, 'without Holdfast', reconnectMs))
+      }
+      return compared(share('with Holdfast', ours), share('without Holdfast', theirs))
+    })
   },
 }

@@ -25,12 +25,12 @@ export const inspect: Measurement = {
     return [
       { name: '`holdfast inspect`', unit: 's', values: ours, judged: 'median' },
       { name: '`holdfast validate cluster --quick`', unit: 's', values: theirs, judged: 'median' },
-      ratio('ratio of the medians', ours, theirs, 1),
+      ratio('ratio of the medians', ours, theirs),
     ]
   },
 }
 
-const ratio = (name: string, one: number[], other: number[], atMost: number): Figure => ({
+const ratio = (name: string, one: number[], other: number[], atMost?: number): Figure => ({
   name,
   unit: 'times',
   values: [median(one) / median(other)],

@@ -8,13 +8,14 @@ import { agent } from './agent.ts'
 import { answers } from './answers.ts'
 import { bringUp } from './bring-up.ts'
 import { changes, components } from './changes.ts'
+import { conversion } from './conversion.ts'
 import { failover } from './failover.ts'
 import { findBackup } from './find-backup.ts'
 import { fleet } from './fleet.ts'
 import { fleetLoop } from './fleet-loop.ts'
 import { hostsHealing } from './hosts-healing.ts'
 import { hostsScale } from './hosts-scale.ts'
-import { idle } from './idle.ts'
+import { idle, idleConverted } from './idle.ts'
 import { inspect, inspectLarge } from './inspect.ts'
 import { kills, killsWithVolumes } from './kills.ts'
 import { largeBackups } from './large-backups.ts'
@@ -59,6 +60,8 @@ const measurements: readonly Measurement[] = [
   largeCluster,
   largeBackups,
   findBackup,
+  conversion,
+  idleConverted,
   hostsHealing,
   hostsScale,
   inspectLarge,

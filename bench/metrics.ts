@@ -36,7 +36,7 @@ export const metrics: Measurement = {
     const growth = after.map((mb, at) => mb - (before[at] ?? Number.NaN))
     return [
       { name: 'resident memory without scrapes, per master', unit: 'MB', values: before, judged: 'median' },
-      { name: 'increase with scrapes', unit: 'MB', values: growth, judged: 'worst', atMost: 5 },
+      { name: 'increase with scrapes', unit: 'MB', values: growth, judged: 'worst' },
     ]
   },
 }

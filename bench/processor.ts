@@ -39,6 +39,13 @@ export async function secondsByProgram(action: () => Promise<unknown>): Promise<
   return used
 }
 
+export const eventsProgram = 'etcd events'
+
+function programOf(name: string, commandLine: () => string): string {
+  if (name === 'MainThread') return ownProgram
+  return name === 'etcd' && commandLine().includes('.events.') ? eventsProgram : name
+}
+
 /** By ID and start time, because IDs are used again. */
 function sample(): Map<string, { program: string; seconds: number }> {
   const found = new Map<string, { program: string; seconds: number }>()
@@ -46,7 +53,7 @@ function sample(): Map<string, { program: string; seconds: number }> {
     try {
       const [, name = '', rest = ''] = /\((.*)\) (.*)/.exec(readFileSync(`/proc/${pid}/stat`, 'utf8')) ?? []
       const fields = rest.split(' ')
-      const program = name === 'MainThread' ? ownProgram : name
+      const program = programOf(name, () => readFileSync(`/proc/${pid}/cmdline`, 'utf8'))
       found.set(`${pid} ${fields[19]}`, {
         program,
         seconds: (Number(fields[11]) + Number(fields[12])) / ticksPerSecond,

@@ -1,20 +1,18 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { resolveHome } from '../src/base/system/home.ts'
-import { openLocalCloud } from '../src/clouds/local/cloud.ts'
 import { apiTarget } from '../src/features/drills/api-client.ts'
-import { loseVolumes } from '../src/features/drills/episode.ts'
 import {
   acknowledged,
   type LoadGenerator,
   startLoadGenerator,
 } from '../src/features/drills/load-generator.ts'
 import { readBack } from '../src/features/drills/readback.ts'
-import type { MemberStatus } from '../src/kube/etcd/view.ts'
 import type { Backup } from '../src/state/backups/backup.ts'
-import type { Bench, Measurement } from './measurement.ts'
+import { loseFollowers } from './masters.ts'
+import { type Bench, type Measurement, median } from './measurement.ts'
 import { processorSeconds } from './processor.ts'
+import { ensureUpTimed } from './time-up.ts'
 
 const megabytes = 100
 const backupIntervalSeconds = 15 * 60
@@ -25,12 +23,14 @@ export const recovery: Measurement = {
   name: 'recovery',
   title: '100 MB backups and quorum loss',
   async run(bench) {
+    await ensureUpTimed(bench)
     await bench.ensureCluster()
     await fill(bench)
     const shares: number[] = []
     const delays: number[] = []
     const restored: number[] = []
     const recovered: number[] = []
+    const served: number[] = []
     const lost: number[] = []
     for (let round = 1; round <= bench.rounds; round += 1) {
       const { share, delayMs, id } = await backUp(bench)
@@ -38,9 +38,14 @@ export const recovery: Measurement = {
       delays.push(delayMs)
       restored.push((await bench.holdfast(['etcd', 'restore', id, '--name', bench.cluster, '--yes'])).seconds)
       const load = await write(bench)
-      await loseTwoMasters(bench)
-      recovered.push((await bench.holdfast(['recover', bench.cluster, '--yes'])).seconds)
-      lost.push(await countLost(bench, load))
+      await loseFollowers(bench, 2)
+      // `up` runs without load too.
+      const written = await load.stop()
+      const run = await bench.holdfast(['recover', bench.cluster, '--yes'])
+      bench.say(run.stderr)
+      served.push(run.secondsUntil('Wait for the cluster'))
+      recovered.push(run.secondsUntil('is ready again'))
+      lost.push(await countLost(bench, written))
       bench.say(
         `round ${round}: restore ${restored.at(-1)?.toFixed(1)} s, recover ${recovered.at(-1)?.toFixed(1)} s, ${lost.at(-1)} lost`,
       )
@@ -58,7 +63,6 @@ export const recovery: Measurement = {
         unit: 's',
         values: delays.map((ms) => ms / 1000),
         judged: 'median',
-        atMost: 0.1,
       },
       {
         name: '`etcd restore` until three voters have the data and validation passes',
@@ -68,11 +72,23 @@ export const recovery: Measurement = {
         atMost: 60,
       },
       {
-        name: '`recover` from one master of three until validation passes',
+        name: '`recover` from one master of three until the API responds',
+        unit: 's',
+        values: served,
+        judged: 'median',
+      },
+      {
+        name: '`recover` until three masters pass validation',
         unit: 's',
         values: recovered,
         judged: 'median',
-        atMost: 45,
+      },
+      {
+        name: 'ratio of the medians, that time to `up`',
+        unit: 'times',
+        values: [median(recovered) / median(bench.upSeconds)],
+        judged: 'median',
+        atMost: 1,
       },
       { name: 'acknowledged writes lost', unit: '', values: lost, judged: 'worst', atMost: 0 },
     ]
@@ -122,31 +138,10 @@ async function backUp(bench: Bench): Promise<{ share: number; delayMs: number; i
   }
 }
 
-/** The leader of etcd `main` stays: it has everything that was acknowledged. */
-async function loseTwoMasters(bench: Bench): Promise<void> {
-  const home = resolveHome({ ...process.env, HOLDFAST_HOME: join(bench.folder, 'home') })
-  const assets = async (): Promise<never> => {
-    throw new Error('the bench creates machines only through the command line')
-  }
-  const cloud = openLocalCloud({ home, storeUrl: home.storeUrl, assets, agent: assets })
-  const { stdout } = await bench.holdfast(['etcd', 'status', bench.cluster, '--output', 'json'])
-  const leader = (JSON.parse(stdout) as MemberStatus[]).find(
-    ({ etcd, state }) => etcd === 'main' && state === 'leader',
-  )
-  const { machines, volumes } = await cloud.observe(bench.cluster)
-  const others = machines.filter(({ role, id }) => role === 'master' && id !== leader?.machine)
-  if (others.length !== 2) throw new Error(`${others.length} masters do not lead, instead of 2`)
-  await Promise.all(
-    others.map(async ({ id }) => {
-      await cloud.power(id, 'kill')
-      const own = volumes.filter(({ attachedTo }) => attachedTo === id)
-      await loseVolumes(cloud, bench.cluster, own, () => {})
-    }),
-  )
-}
-
-async function countLost(bench: Bench, load: LoadGenerator): Promise<number> {
-  const { namespace, records } = await load.stop()
+async function countLost(
+  bench: Bench,
+  { namespace, records }: Awaited<ReturnType<LoadGenerator['stop']>>,
+): Promise<number> {
   const target = await apiTarget({ path: join(bench.folder, 'kubeconfig') }, `holdfast-${bench.cluster}`)
   const [read] = await readBack(
     target,

@@ -1,14 +1,17 @@
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { ports } from '../src/base/constants.ts'
 import { retry } from '../src/base/until.ts'
 import { kubeApi } from '../src/kube/api/api.ts'
 import { isReady, type Node } from '../src/kube/api/objects.ts'
 import { readKubeconfig } from '../src/state/pki/kubeconfig.ts'
-import { drill } from './kills.ts'
 import { type KubeadmCluster, withKubeadmCluster } from './kubeadm.ts'
 import type { KubeadmMachine } from './kubeadm-machines.ts'
-import { mastersOf } from './masters.ts'
+import { loseFollowers, mastersOf } from './masters.ts'
 import { type Bench, besideKubeadm, type Measurement } from './measurement.ts'
+
+/** The standby controllers and the add-ons of a new cluster start within this time. */
+const settleMs = 15_000
 
 /** Both lose a follower with its data. Nothing is counted for kubeadm's operator, who would have to wake up first. */
 export const replacement: Measurement = {
@@ -26,18 +29,21 @@ export const replacement: Measurement = {
         `round ${round}: Holdfast ${ours.at(-1)?.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`,
       )
     }
-    return besideKubeadm('from the kill until the new master is a voter and serves requests', ours, theirs)
+    return besideKubeadm(
+      'from the kill until the new master is a voter and serves requests',
+      ours,
+      theirs,
+      0.7,
+    )
   },
 }
 
-/** The drill's full recovery asks less of the new master than `untilServing` asks of kubeadm's. The later of the two counts. */
+/** All of an apiserver's checks pass only once its master is a voter in both etcd clusters. */
 async function healOurs(bench: Bench): Promise<number> {
   const former = (await mastersOf(bench)).map(({ id }) => id)
-  const [{ faultAt, fullStrengthMs = Number.POSITIVE_INFINITY }, servingAtMs] = await Promise.all([
-    drill(bench, 'follower', true),
-    untilNewMasterServes(bench, former),
-  ])
-  return Math.max(fullStrengthMs, servingAtMs - Date.parse(faultAt)) / 1000
+  await sleep(settleMs)
+  const beganMs = await loseFollowers(bench, 1)
+  return ((await untilNewMasterServes(bench, former)) - beganMs) / 1000
 }
 
 async function untilNewMasterServes(bench: Bench, former: readonly string[]): Promise<number> {
@@ -52,13 +58,14 @@ async function untilNewMasterServes(bench: Bench, former: readonly string[]): Pr
     const address = node.status?.addresses?.find(({ type }) => type === 'InternalIP')?.address
     const own = kubeApi({ ...entry, server: `https://${address}:${ports.apiserver}`, timeoutMs: 2_000 })
     await own.rawGet('/readyz').finally(own.close)
-    return Date.now()
+    return performance.now()
   }
   return retry(probe, { timeoutMs: 300_000, everyMs: 500 }).finally(api.close)
 }
 
 /** The token and the uploaded certificates of `kubeadm init` are still valid, which saves kubeadm two more commands. */
 async function replaceLastMaster(cluster: KubeadmCluster): Promise<number> {
+  await sleep(settleMs)
   const { beganMs, spare } = await loseLastMaster(cluster)
   await cluster.join(spare)
   await cluster.untilServing(spare)

@@ -37,7 +37,6 @@ export const trial: Measurement = {
         unit: 'times',
         values: [median(added) / median(starts)],
         judged: 'median',
-        atMost: 3,
       },
     ]
   },

@@ -124,10 +124,9 @@ export async function makePlainDisk(
     .replace(/^set_sysctl net\/ipv4\/tcp_retries2 .*$/m, '')
     .replace(/^exit 0$/m, `[ ! -e ${routesFile} ] || sh ${routesFile}\nexit 0`)
   const ofPackages = {
-    '/etc/containerd/config.toml': containerdConfig(cgroupVersion()).replaceAll(
-      '/opt/holdfast/bin',
-      '/usr/bin',
-    ),
+    '/etc/containerd/config.toml': containerdConfig(cgroupVersion())
+      .replace(/.*stats_collect_period.*\n/, '')
+      .replaceAll('/opt/holdfast/bin', '/usr/bin'),
     '/usr/lib/systemd/system/containerd.service': containerdUnit,
     '/usr/lib/systemd/system/kubelet.service': kubeletUnit,
     '/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf': kubeletDropIn,
