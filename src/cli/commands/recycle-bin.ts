@@ -66,10 +66,10 @@ async function withApi<T>(
 }
 
 async function empty(cli: Cli, cluster: string, options: BinOptions): Promise<void> {
-  const { emptyBin, listBin } = await import('../../operations/cluster/recycle-bin.ts')
+  const { emptyBin } = await import('../../operations/cluster/recycle-bin.ts')
   const { yes, namespace, volume, state } = options
-  const { volumes, skipped } = await withApi(cli, cluster, options, async (api, stop) =>
-    yes ? emptyBin(api, options, stop) : { volumes: await listBin(api, options), skipped: [] },
+  const { volumes, skipped } = await withApi(cli, cluster, options, (api, stop) =>
+    emptyBin(api, options, { stop, isDryRun: !yes }),
   )
   const { bold, red } = cli.colours
   const count = counted(volumes.length, 'volume')
@@ -84,7 +84,7 @@ async function empty(cli: Cli, cluster: string, options: BinOptions): Promise<vo
     ...(volumes.length > 0 ? deleted : []),
     ...skipped.map(
       ({ name, claim }) =>
-        `Kept ${name}: it has just changed, another PV uses its storage, or ${claim} is being restored.`,
+        `${yes ? 'Kept' : 'This would keep'} ${name}: it has just changed, another PV uses its storage, or ${claim} is being restored.`,
     ),
   ]
   printResult(
@@ -93,5 +93,5 @@ async function empty(cli: Cli, cluster: string, options: BinOptions): Promise<vo
     { cluster, state: yes ? 'done' : 'planned', volumes, skipped },
     asText(lines) || 'No volumes found.\n',
   )
-  if (skipped.length > 0) cli.exitCode = exitCodes.failed
+  if (yes && skipped.length > 0) cli.exitCode = exitCodes.failed
 }

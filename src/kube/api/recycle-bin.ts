@@ -76,7 +76,7 @@ export async function changeVolume(api: KubeApi, volume: BinVolume, action: BinA
 }
 
 /** Kubernetes binds in several writes, so a volume can still be Released when it already has a new PVC. */
-async function isClaimed(api: KubeApi, { metadata, spec }: BinVolume): Promise<boolean> {
+export async function isClaimed(api: KubeApi, { metadata, spec }: BinVolume): Promise<boolean> {
   const { namespace, name, uid } = spec?.claimRef ?? {}
   const claim = await api.tryGet<PersistentVolumeClaim>(
     `/api/v1/namespaces/${namespace}/persistentvolumeclaims/${name}`,

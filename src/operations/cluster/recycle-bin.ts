@@ -8,7 +8,7 @@ import { describeLoss } from '../../core/plan/data-loss.ts'
 import { claimNameOf, deadlineOf, isInBin, recycleBinKey } from '../../core/plan/recycle-bin.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { PersistentVolume } from '../../kube/api/objects.ts'
-import { changeVolume, readMarkedVolumes, readSharedVolumes } from '../../kube/api/recycle-bin.ts'
+import { changeVolume, isClaimed, readMarkedVolumes, readSharedVolumes } from '../../kube/api/recycle-bin.ts'
 
 export interface RecycledVolume {
   name: string
@@ -67,13 +67,14 @@ export const listBin = async (api: KubeApi, selection: BinSelection): Promise<Re
 export async function emptyBin(
   api: KubeApi,
   selection: BinSelection,
-  stop?: AbortSignal,
+  { stop, isDryRun = false }: { stop?: AbortSignal; isDryRun?: boolean } = {},
 ): Promise<Record<'volumes' | 'skipped', RecycledVolume[]>> {
   const found = await readBin(api, selection)
   const shared = await readSharedVolumes(api)
   const isDone = await mapLimit(found, writesAtOnce, async (volume) => {
     if (stop?.aborted) throw interrupted('`holdfast recycle-bin list` shows the remaining volumes.')
-    return !shared.has(volume.metadata?.name) && changeVolume(api, volume, { kind: 'expire' })
+    if (shared.has(volume.metadata?.name)) return false
+    return isDryRun ? !(await isClaimed(api, volume)) : changeVolume(api, volume, { kind: 'expire' })
   })
   const those = (done: boolean) => found.filter((_, index) => isDone[index] === done).map(summarize)
   return { volumes: those(true), skipped: those(false) }
