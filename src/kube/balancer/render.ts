@@ -16,8 +16,8 @@ export interface BalancerConfig {
   endpoint: { address: string; port: number }
   apiserverPort: number
   slots: SlotTable
-  /** Default: `balancerTimes.checkIntervalMs`. */
-  checkIntervalMs?: number
+  /** By the server's state. Default: `balancerTimes.checkIntervalMs`. */
+  checkIntervalsMs?: { up?: number; down?: number }
   /** An HTTP health endpoint on 127.0.0.1: 200 while the server at `address` passes its checks, otherwise 503. */
   health?: { port: number; address: string }
   /** Also accepts connections that the kernel redirects from other ports with `tproxy`. */
@@ -95,14 +95,15 @@ export const readinessPath =
   '/readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0&exclude=poststarthook/rbac/bootstrap-roles'
 
 /**
- * haproxy.cfg for the control plane endpoint. TLS is passed through; only the checks use TLS. Checks alone mark a
+ * haproxy.cfg for the control plane endpoint. TLS is passed through; only the checks use TLS. The default checks mark a
  * failed master down within 1.05 s (400 + 300 connecting + 50 + 300). It usually happens much sooner, because client
  * connections fail or the local cloud removes it. Until then, connections are retried on another master after 300 ms.
  * Established connections to a failed machine time out in the kernel; dead-sessions.ts closes the rest.
  */
 export function renderHaproxy(config: BalancerConfig): string {
   const times = balancerTimes
-  const { endpoint, checkIntervalMs = times.checkIntervalMs } = config
+  const { endpoint } = config
+  const { up = times.checkIntervalMs, down = times.checkIntervalMs } = config.checkIntervalsMs ?? {}
   return `global
   log stdout format raw daemon notice
   chroot /empty
@@ -137,7 +138,7 @@ ${healthSection(config)}${backendSection(config, {
   name: backend,
   connectMs: times.connectTimeoutMs,
   checkMs: times.checkTimeoutMs,
-  check: `inter ${checkIntervalMs}ms fastinter ${times.fastCheckIntervalMs}ms downinter ${checkIntervalMs}ms fall ${times.fall} rise ${times.rise}`,
+  check: `inter ${up}ms fastinter ${times.fastCheckIntervalMs}ms downinter ${down}ms fall ${times.fall} rise ${times.rise}`,
 })}
 
 ${backendSection(config, {

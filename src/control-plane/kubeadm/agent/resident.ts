@@ -88,7 +88,8 @@ export async function runResident(): Promise<void> {
   void keepRegistered(context, hostNode({ name: node, role, hasPlugin: !hasPodNetwork }, isVoter))
   void publishHostReport(settings)
   loop('name of the endpoint', 5_000, keepEndpointName)
-  loop('load balancer', 2_000, closeDeadSessions)
+  // A VIP moves only after this loop has marked the apiserver as down.
+  loop('load balancer', cluster.spec.balancer ? 1_000 : 2_000, closeDeadSessions)
   loop('redirect', 15_000, keepRedirect)
   loop('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
   if (stored.role === 'master' || stored.pool)

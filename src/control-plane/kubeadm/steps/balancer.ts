@@ -101,7 +101,10 @@ export async function startBalancer(
     endpoint,
     apiserverPort: port,
     isTransparent: master !== undefined,
-    checkIntervalMs,
+    // A shared address moves according to these checks, and a master must use a restarted apiserver before the next stops.
+    checkIntervalsMs: master?.shared
+      ? {}
+      : { up: checkIntervalMs, ...(!master && { down: checkIntervalMs }) },
     checkIdentity: { file: await identityFor(host, ready) },
     ...(master?.shared ? { health: { port: healthPort, address: ownApiserver } } : {}),
     slots: assignSlots(
