@@ -2,6 +2,7 @@ import type { Machine } from '../../core/inventory.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { controlPlaneTaint } from '../../kube/api/master-taint.ts'
 import type { Node, Taint } from '../../kube/api/objects.ts'
+import { masterLabel } from '../../kube/kubeadm/nodes.ts'
 import type { NodeNetwork } from '../../kube/network/pod-network.ts'
 import { parseIpv4 } from '../../spec/cidr.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
@@ -26,7 +27,10 @@ export function watchNodes(
 /** The fields of a node that are used. Each is bounded, because a Node can be as large as any object. */
 export const trimNode = ({ metadata, spec, status }: Node): Node => ({
   metadata: {
-    labels: { [groupLabel]: metadata?.labels?.[groupLabel] ?? '' },
+    labels: {
+      [groupLabel]: metadata?.labels?.[groupLabel] ?? '',
+      ...(metadata?.labels?.[masterLabel] !== undefined && { [masterLabel]: '' }),
+    },
     name: metadata?.name ?? '',
     uid: metadata?.uid ?? '',
   },

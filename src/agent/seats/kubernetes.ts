@@ -201,7 +201,7 @@ async function startStaticPod(component: string, annotations: Record<string, str
 export async function startApiserver(
   address: string,
   mayRun: () => void,
-  progress: (reason: string) => void,
+  wait: Omit<ApiserverWait, 'timeoutMs'>,
 ): Promise<void> {
   mayRun()
   await startStaticPod('kube-apiserver')
@@ -211,7 +211,7 @@ export async function startApiserver(
     await rm(manifestOf('kube-apiserver'), { force: true })
     throw error
   }
-  await waitForApiserver(address, { timeoutMs: 30_000, progress })
+  await waitForApiserver(address, { timeoutMs: 30_000, ...wait })
 }
 
 /**
@@ -229,10 +229,16 @@ export async function startControllers(): Promise<void> {
   )
 }
 
+interface ApiserverWait {
+  timeoutMs: number
+  path?: string
+  progress?: (reason: string) => void
+}
+
 /** Waits until the apiserver at `address` is ready, ignoring etcd `events`. Times out with the last reason. */
 export async function waitForApiserver(
   address: string,
-  { timeoutMs, progress = () => {} }: { timeoutMs: number; progress?: (reason: string) => void },
+  { timeoutMs, path = `/readyz?${healthExclusions}`, progress = () => {} }: ApiserverWait,
 ): Promise<void> {
   const { kubeApi } = await import('../../kube/api/api.ts')
   const [ca, cert, key] = await Promise.all(
@@ -249,7 +255,7 @@ export async function waitForApiserver(
   })
   const reason = await untilClear(
     () =>
-      api.rawGet(`/readyz?${healthExclusions}`).then(
+      api.rawGet(path).then(
         () => undefined,
         (error: unknown) => messageOf(error).split('\n')[0] ?? '',
       ),

@@ -5,6 +5,7 @@ import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { controllers } from '../../core/quorum/components.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { isReady, type Node } from '../../kube/api/objects.ts'
+import { readinessPath } from '../../kube/balancer/render.ts'
 import { clientUrl } from '../../kube/etcd/member-flags.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { ensureClusterPki, ensureSecretsKeys } from '../../state/pki/cluster-pki.ts'
@@ -46,6 +47,7 @@ import {
   writeApiserverFiles,
 } from './kubernetes.ts'
 import {
+  hasNetwork,
   hasWebhooks,
   isUsingOtherApiservers,
   returnToOwnApiserver,
@@ -114,7 +116,7 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
     )
   await keepTrying(context, 'kubelet', prepare, maxBackoffMs)
   const kubeletSince = performance.now()
-  const early = (await isUsingOtherApiservers(context)) ? keepOwnNode(context, adminConf) : undefined
+  const early = (await isUsingOtherApiservers(context)) ? keepMasterNode(context) : undefined
   void keepCertificates(context)
   void keepSecretsKeys(context)
   const votes = (): void => {
@@ -130,30 +132,32 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
   const apiserver = () =>
     keepTrying(context, 'control plane', async () => {
       if (isStopped('kube-apiserver')) return
-      await startApiserver(context.identity.address, votes, (reason) =>
-        context.reportWaiting('control plane', reason),
-      )
+      await startApiserver(context.identity.address, votes, {
+        progress: (reason) => context.reportWaiting('control plane', reason),
+        // Other apiservers have created the default roles, so the controllers need not wait until this one confirms them.
+        ...(early && { path: readinessPath }),
+      })
       recordEvent('ApiserverReady', `the apiserver on seat ${seat} is ready`)
     })
-  if (
+  const needsNetwork =
     early &&
     (await early
       .api()
       .then(hasWebhooks)
       .catch(() => true))
-  )
+  if (needsNetwork)
     await waitForNetwork(context, early.api, () => early.nodes()?.get(context.identity.machineId))
   await apiserver()
   void keepApiserver(main, apiserver)
   void keepTrying(context, 'kubelet', () => restartKubeletIfUncertified(kubeletSince), maxBackoffMs)
 
-  const { api, nodes } = early ?? keepOwnNode(context, adminConf)
+  const { api, nodes } = early ?? keepMasterNode(context)
   const ownNode = () => nodes()?.get(context.identity.machineId)
   if (early)
     void keepTrying(
       context,
       'apiserver of kubelet',
-      () => returnToOwnApiserver(context, ownNode),
+      () => returnToOwnApiserver(context, () => !needsNetwork || hasNetwork(context, ownNode())),
       maxBackoffMs,
     )
   void seedNodeIfStuck(context, ownNode)
@@ -167,12 +171,19 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
     write: (text) => writeReport(adminConf, context.identity.machineId, text),
     observe: async () => ({ etcd: await observeVoters(clientUrl(context.identity.cluster, 'main', seat)) }),
   })
-  void reportOwnHealth(context.identity.machineId, api, () => nodes()?.get(context.identity.machineId))
   await keepTrying(context, 'administrators', async () => {
     // This is forbidden until admin.conf has its permissions.
     await readMarker(await api())
     await dropSuperAdmin()
   })
+}
+
+/** A Node that registered through another apiserver is Ready even if this control plane never starts. */
+function keepMasterNode(context: AgentContext): ReturnType<typeof keepOwnNode> {
+  const { machineId } = context.identity
+  const own = keepOwnNode(context, adminConf)
+  void reportOwnHealth(machineId, own.api, () => own.nodes()?.get(machineId))
+  return own
 }
 
 /** Operators may add or activate encryption keys. The apiserver reloads the file within a minute. */

@@ -99,7 +99,8 @@ const countedMs = ({ clocks }: Situation, { id }: MachineObservation): number =>
 
 function remainingMs(situation: Situation, machine: MachineObservation): number {
   const { groups, history, bootMs } = situation
-  const mayBeBooting = machine.node === 'missing' || history.machines[machine.id] !== undefined
+  const mayBeBooting =
+    machine.node === 'missing' || machine.isJoining || history.machines[machine.id] !== undefined
   const timeoutMs = Math.max(repairAfterMs(groups.get(machine.group) ?? {}), mayBeBooting ? bootMs : 0)
   const backOff = nextRepair(situation, machine) === 'replace' ? 2 ** predecessorsOf(history, machine) : 1
   return timeoutMs * backOff - countedMs(situation, machine)

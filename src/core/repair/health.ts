@@ -10,6 +10,8 @@ export interface MachineObservation extends Pick<Machine, 'id' | 'group' | 'role
   hasRawDisks: boolean
   /** Its Node exists, but the controller-manager has not assigned it a pod CIDR. */
   lacksPodRange?: boolean
+  /** A master whose apiserver has never been ready. Its Node may have registered through another one. */
+  isJoining?: boolean
 }
 
 export const isNodeDown = ({ node }: MachineObservation): boolean =>

@@ -74,7 +74,7 @@ async function changeOwn(
       }
       const isNewLearner = disk.data === 'none' && observed.observation.running === 'no'
       if (isNewLearner && observed.data && getsSmallSnapshot(observed.data, genesis.value))
-        await receiveSnapshot(flags(at, observed, genesis.value, hostDir))
+        await receiveSnapshot(flags(at, observed, genesis.value, hostDir)).catch(() => {})
       return startPod(flags(at, observed, genesis.value, '/var/lib/etcd'), at.image, hostDir, (pod) =>
         withSettings(at.context, 'etcd', pod),
       )

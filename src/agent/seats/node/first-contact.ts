@@ -48,7 +48,7 @@ export async function hasWebhooks(api: Pick<KubeApi, 'each'>): Promise<boolean> 
 /** Call before kubelet starts. Does nothing unless other apiservers respond. */
 export async function useOtherApiservers({ identity, cluster }: AgentContext): Promise<void> {
   if (await isListening(identity.address)) return
-  const api = await fromKubeconfig(adminConf)
+  const api = await fromKubeconfig(adminConf, { timeoutMs: probeTimeoutMs })
   // Only webhooks justify a kubelet that is newer than its apiserver.
   const isSameMinor = (marker?: Marker): boolean =>
     marker !== undefined && minorOf(marker.version) === minorOf(cluster.spec.kubernetesVersion)
@@ -111,13 +111,12 @@ export async function waitForNetwork(
 
 /** Points kubelet at this master's apiserver again, because during an upgrade the others are older than kubelet. */
 export async function returnToOwnApiserver(
-  context: AgentContext,
-  ownNode: () => Node | undefined,
+  { identity }: AgentContext,
+  reachesWebhooks: () => boolean,
 ): Promise<void> {
-  const { identity } = context
   // Without a pod network, kubelet is more likely to succeed through the other apiservers. Nothing waits for this loop
   // once the local apiserver runs.
-  while (!hasNetwork(context, ownNode())) await sleep(probeEveryMs)
+  while (!reachesWebhooks()) await sleep(probeEveryMs)
   await pointKubeletAt(`https://${identity.address}:${ports.apiserver}`)
   await command('systemctl', ['try-restart', 'kubelet'])
 }

@@ -8,6 +8,7 @@ import { isWebhookUnreachable } from '../../../kube/api/admission.ts'
 import { isKubeReason, type KubeApi } from '../../../kube/api/api.ts'
 import { isReady, type Node } from '../../../kube/api/objects.ts'
 import { healthExclusions } from '../../../kube/config/kubeadm-config.ts'
+import { masterLabel } from '../../../kube/kubeadm/nodes.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { EtcdName } from '../../../spec/types.ts'
 import { rotationFormat } from '../../../state/pki/rotation.ts'
@@ -45,6 +46,7 @@ export function observedMachine(
     node: !node ? 'missing' : isReady(node) ? 'ready' : waitsForUser ? 'lacks-network' : 'not-ready',
     failing: role === 'master' ? failingIn(conditions) : [],
     hasRawDisks: machine.hasRawDisks ?? (userData?.settings?.rawDisks ?? []).length > 0,
+    isJoining: role === 'master' && node?.metadata?.labels?.[masterLabel] === undefined,
     lacksPodRange: node !== undefined && !node.spec?.podCIDR,
   }
 }
