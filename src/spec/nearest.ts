@@ -38,6 +38,10 @@ export const orList = (words: readonly string[]): string => joined(words, 'or')
 /** `a`, `a and b`, `a, b and c`. */
 export const andList = (words: readonly string[]): string => joined(words, 'and')
 
+/** The first `most` words, followed by "3 more" if there are others. */
+export const truncated = (words: readonly string[], most: number): readonly string[] =>
+  words.length > most ? [...words.slice(0, most), `${words.length - most} more`] : words
+
 const joined = (words: readonly string[], last: string): string =>
   words.length < 2 ? (words[0] ?? '') : `${words.slice(0, -1).join(', ')} ${last} ${words.at(-1)}`
 

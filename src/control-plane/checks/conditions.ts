@@ -5,6 +5,7 @@ import { whyStuck } from '../../kube/smoke-test/causes.ts'
 import { shortenMessage } from '../../kube/smoke-test/findings.ts'
 import { pathOf } from '../../kube/smoke-test/namespaces.ts'
 import { unhealthyConditions } from '../../kube/smoke-test/nodes.ts'
+import { truncated } from '../../spec/nearest.ts'
 import { type ApiCheck, type CheckOutcome, passed, warned } from './check.ts'
 
 /** Problems that Kubernetes itself reports. These only warn: the smoke test shows whether they affect workloads. */
@@ -16,8 +17,7 @@ const stuckAfterMs = { withPods: 5 * 60_000, withoutPods: 30_000 }
 
 function warnOf(problems: readonly string[], summary: string): CheckOutcome {
   if (problems.length === 0) return passed(summary)
-  const more = problems.length > maxNamed ? [`${problems.length - maxNamed} more`] : []
-  return warned([...problems.slice(0, maxNamed), ...more].join('; '))
+  return warned(truncated(problems, maxNamed).join('; '))
 }
 
 export const nodeConditions: ApiCheck = {

@@ -1,4 +1,4 @@
-import { andList } from '../../spec/nearest.ts'
+import { andList, truncated } from '../../spec/nearest.ts'
 import type { InstanceGroupSpec } from '../../spec/types.ts'
 import { valueAt } from '../../spec/value-at.ts'
 import type { NamedObject, NodeData, OwnedClaim, StoredVolume, Unknown } from '../stored-data.ts'
@@ -70,9 +70,8 @@ export const describeLoss = (losses: readonly Loss[]): string =>
   [...Map.groupBy(losses, ({ kind }) => kind)]
     .map(([kind, some]) => {
       const names = [...new Set(some.flatMap(({ name }) => name ?? []))]
-      const more = names.length > maxNames ? [`${names.length - maxNames} more`] : []
       const [one, several = one] = words[kind]
-      return `${names.length > 1 ? several : one} ${andList([...names.slice(0, maxNames), ...more])}`.trim()
+      return `${names.length > 1 ? several : one} ${andList(truncated(names, maxNames))}`.trim()
     })
     .join('; ')
 

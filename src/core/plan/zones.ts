@@ -1,4 +1,4 @@
-import { andList } from '../../spec/nearest.ts'
+import { andList, truncated } from '../../spec/nearest.ts'
 import type { Inventory, Machine } from '../inventory.ts'
 
 /** A PersistentVolumeClaim whose volume attaches only to machines in one zone. */
@@ -28,6 +28,6 @@ const maxNamed = 5
 
 /** `shop/data in us-east-1a` */
 export function describeClaims(claims: readonly ZonalClaim[]): string {
-  const named = claims.slice(0, maxNamed).map(({ claim, zone }) => `${claim} in ${zone}`)
-  return andList(claims.length > maxNamed ? [...named, `${claims.length - maxNamed} more`] : named)
+  const named = claims.map(({ claim, zone }) => `${claim} in ${zone}`)
+  return andList(truncated(named, maxNamed))
 }

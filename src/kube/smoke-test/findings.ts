@@ -1,4 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
+import { truncated } from '../../spec/nearest.ts'
 import { blockerIn, isWebhookUnreachable } from '../api/admission.ts'
 import { KubeApiError } from '../api/api.ts'
 
@@ -41,6 +42,5 @@ export function ofNodes(found: readonly (readonly [node: string, Finding])[], su
   const reasons = [...Map.groupBy(bad, ([, { reason }]) => reason)].map(
     ([reason, same]) => `on ${same.map(([node]) => node).join(', ')}: ${reason}`,
   )
-  const more = reasons.length > maxReasons ? [`${reasons.length - maxReasons} more`] : []
-  return { result: worst[1].result, reason: [...reasons.slice(0, maxReasons), ...more].join('; ') }
+  return { result: worst[1].result, reason: truncated(reasons, maxReasons).join('; ') }
 }

@@ -6,7 +6,7 @@ import { collect } from '../../../kube/api/collect.ts'
 import type { PersistentVolume, Pod, Service } from '../../../kube/api/objects.ts'
 import { hasEnded, workloadName } from '../../../kube/kubeadm/pod-clients.ts'
 import { hostIn } from '../../../kube/kubeadm/static-pod.ts'
-import { andList } from '../../../spec/nearest.ts'
+import { andList, truncated } from '../../../spec/nearest.ts'
 import { addressesOf } from '../host/facts.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 
@@ -25,8 +25,7 @@ export async function firstMasterProblems(
 ): Promise<Problem[]> {
   const own = [name, address, internalIp, ...addressesOf(facts.get(name) ?? { networks: [] })]
   const list = (what: string, names: readonly string[], remedy: string): Problem[] => {
-    const more = names.length > maxListed ? [`${names.length - maxListed} more`] : []
-    const listed = andList([...names.toSorted().slice(0, maxListed), ...more])
+    const listed = andList(truncated(names.toSorted(), maxListed))
     return names.length > 0
       ? [warning(`nodes.${name}`, `${what} will still depend on ${name}: ${listed}`, remedy)]
       : []
