@@ -8,9 +8,9 @@ export const cutOff = (machine: Machine): Promise<string> =>
     `nft 'add table inet cut; add chain inet cut i { type filter hook input priority -10; }; add rule inet cut i iifname != lo drop'`,
   )
 
-/** The scheduler fails its health checks, also after a reboot. */
-export function breakScheduler(machine: Machine): Promise<string> {
-  const rules = `add table inet broken; add chain inet broken i { type filter hook input priority -10; }; add rule inet broken i tcp dport 10259 reject with tcp reset`
+/** The component on this port fails its health checks, also after a reboot. */
+export function blockPort(machine: Machine, port: number): Promise<string> {
+  const rules = `add table inet broken; add chain inet broken i { type filter hook input priority -10; }; add rule inet broken i tcp dport ${port} reject with tcp reset`
   const unit = `[Service]\nType=oneshot\nExecStart=nft -f /etc/broken.nft\n[Install]\nWantedBy=multi-user.target`
   return inside(
     machine,

@@ -17,7 +17,7 @@ import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { defined, eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 import { freeze } from '../replacing/support.ts'
-import { breakScheduler, cutOff, spoilKubelet } from './faults.ts'
+import { blockPort, cutOff, spoilKubelet } from './faults.ts'
 
 const listed = () => askJson<ListedMachine[]>(['get', 'machines', clusterName])
 const now = async ({ id }: Machine) => (await inventory()).machines.find((one) => one.id === id)
@@ -129,7 +129,7 @@ test('a frozen worker and a master without a scheduler are restarted, and replac
   const [master, frozen] = [await coordinator(), await worker()]
   const others = (await machinesOf('master')).filter(({ id }) => id !== master.id)
   const writer = await startWriter(targetOf(clusterName))
-  await breakScheduler(master)
+  await blockPort(master, 10259)
   await spoilKubelet(frozen)
 
   await freeze(frozen)
@@ -152,4 +152,19 @@ test('a frozen worker and a master without a scheduler are restarted, and replac
   expect(await Promise.all(others.map(now))).toEqual(others)
   const journal = await inside(await coordinator(), 'journalctl -u holdfast-agent -o cat')
   expect(journal).toContain(`repair of ${master.id}: kube-scheduler is unhealthy; it is being replaced`)
+})
+
+test('a master that boots with a Ready Node but without an apiserver is replaced', async () => {
+  await mustBeWell()
+  const { id } = await coordinator()
+  const master = defined(
+    (await machinesOf('master')).find((one) => one.id !== id),
+    'another master',
+  )
+  await blockPort(master, 6443)
+
+  await inside(master, 'sync; reboot').catch(() => {})
+
+  await replaced(master)
+  await mustBeWell()
 })
