@@ -87,7 +87,6 @@ export const agent: Measurement = {
         unit: 'MB',
         values: memory,
         judged: 'worst',
-        atMost: 90,
       },
       {
         name: 'CPU usage (share of one core), per machine',

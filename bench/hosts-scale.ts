@@ -62,7 +62,7 @@ async function declareStandIns(cluster: HostsCluster, standIns: readonly StandIn
     )
     await cluster.follow('update', 'cluster', operator.cluster, '--yes')
   }
-  await retry(apply, { timeoutMs: 600_000, everyMs: 10_000 }, (error) => {
+  await retry(apply, { timeoutMs: 90_000, everyMs: 10_000 }, (error) => {
     operator.say(`retrying: ${messageOf(error)}`)
     return false
   })

@@ -2,27 +2,27 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { withConvertedCluster } from './conversion.ts'
 import { withKubeadmCluster } from './kubeadm.ts'
 import { type Bench, type Figure, type Measurement, median } from './measurement.ts'
-import { busiest, eventsProgram, processorSeconds, secondsByProgram } from './processor.ts'
+import { busiest, eventsProgram, secondsByProgram, workloadsProgram } from './processor.ts'
 
 /** A new cluster takes its first backup after a minute, and its agents poll more often at first. */
-const settleMs = 100_000
-const reconnectMs = 20_000
+const settleMs = 80_000
 const atMost = 1.15
 
 /** Percent of one core. kubeadm's cluster has neither of the last two, so they are not part of the first. */
-type Usage = Record<'cluster' | 'events' | 'metricsServer', number>
+type Usage = Record<'cluster' | 'events' | 'addons', number>
 
 async function idleUsage({ idleSeconds, say }: Bench, name: string, afterMs = settleMs): Promise<Usage> {
   await sleep(afterMs)
-  const [before, bench] = [processorSeconds(), process.cpuUsage()]
-  const used = await secondsByProgram(() => sleep(idleSeconds * 1000))
-  // Reading /proc is no work of either cluster.
-  const { user, system } = process.cpuUsage(bench)
+  // /proc/stat is sampled at clock ticks, and misses part of an idle cluster's short bursts.
+  const used = await secondsByProgram(() => sleep(idleSeconds * 1000), true)
   const percent = (seconds = 0): number => (100 * seconds) / idleSeconds
-  const total = percent(processorSeconds() - before - (user + system) / 1e6)
-  const [events, metricsServer] = [percent(used.get(eventsProgram)), percent(used.get('metrics-server'))]
+  const total = percent([...used.values()].reduce((sum, seconds) => sum + seconds, 0))
+  const [events, addons] = [
+    percent(used.get(eventsProgram)),
+    percent(used.get('metrics-server')) + percent(used.get(workloadsProgram)),
+  ]
   say(`${name}, ${total.toFixed(1)} %: ${busiest(used)}`)
-  return { cluster: total - events - metricsServer, events, metricsServer }
+  return { cluster: total - events - addons, events, addons }
 }
 
 const share = (name: string, rounds: readonly Usage[], part: keyof Usage = 'cluster'): Figure => ({
@@ -49,25 +49,28 @@ export const idle: Measurement = {
   name: 'idle',
   title: 'Idle CPU of three masters and a worker vs. kubeadm',
   async run(bench) {
+    const tuned: Usage[] = []
     const ours: Usage[] = []
     const theirs: Usage[] = []
     for (let round = 1; round <= bench.rounds; round += 1) {
       await bench.deleteCluster()
       await withKubeadmCluster(bench, async ({ masters, worker }) => {
+        tuned.push(await idleUsage(bench, 'kubeadm, tuned'))
         // These machines have Holdfast's containerd configuration. kubeadm's users have containerd's default.
         for (const { host } of [...masters, worker]) {
           await host.run(['sed', '-i', '/stats_collect_period/d', '/etc/containerd/config.toml'])
           await host.run(['systemctl', 'restart', 'containerd'])
         }
-        theirs.push(await idleUsage(bench, 'kubeadm'))
+        theirs.push(await idleUsage(bench, 'kubeadm', 15_000))
       })
       await bench.ensureCluster()
       ours.push(await idleUsage(bench, 'Holdfast'))
     }
     return [
       ...compared(share('Holdfast', ours), share('kubeadm', theirs)),
+      share('kubeadm with Holdfast’s containerd settings', tuned),
       share('in addition: the events etcd', ours, 'events'),
-      share('in addition: metrics-server', ours, 'metricsServer'),
+      share('in addition: add-ons', ours, 'addons'),
     ]
   },
 }
@@ -89,7 +92,7 @@ export const idleConverted: Measurement = {
         await systemctl('start')
         ours.push(await idleUsage(bench, 'with Holdfast'))
         await systemctl('stop')
-        theirs.push(await idleUsage(bench, 'without Holdfast', reconnectMs))
+        theirs.push(await idleUsage(bench, 'without Holdfast'))
       }
       return compared(share('with Holdfast', ours), share('without Holdfast', theirs))
     })

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { isErrno, messageOf } from '../src/base/errors.ts'
 import { agent } from './agent.ts'
@@ -9,6 +9,7 @@ import { answers } from './answers.ts'
 import { bringUp } from './bring-up.ts'
 import { changes, components } from './changes.ts'
 import { conversion } from './conversion.ts'
+import { resultDocuments } from './documents.ts'
 import { failover } from './failover.ts'
 import { findBackup } from './find-backup.ts'
 import { fleet } from './fleet.ts'
@@ -34,7 +35,6 @@ import {
   type MeasuredSection,
   renderResults,
   thisMachine,
-  withResults,
 } from './table.ts'
 import { trial } from './trial.ts'
 import { upgrade } from './upgrade.ts'
@@ -109,7 +109,6 @@ async function main(): Promise<number> {
   })
   const file = join(flags.out ?? import.meta.dirname, 'results.json')
   const docs = join(import.meta.dirname, '..', 'docs')
-  const text = await readFile(join(docs, 'measurements.md'), 'utf8')
   const results: BenchResults = { machine: thisMachine(), sections: flags.only ? await earlier(file) : [] }
   // Checked before the results are written, because they would count as a change.
   const commit = describeCommit()
@@ -127,7 +126,8 @@ async function main(): Promise<number> {
       // Saved after each one, so that an interrupted run keeps its results.
       await mkdir(dirname(file), { recursive: true })
       await writeFile(file, `${JSON.stringify(results, null, 2)}\n`)
-      await writeFile(join(flags.out ?? docs, 'measurements.md'), withResults(text, results))
+      for (const [path, text] of Object.entries(resultDocuments(results)))
+        await writeFile(flags.out ? join(flags.out, basename(path)) : join(docs, path), text)
     }
   } finally {
     if (!flags.keep) await bench.deleteCluster()

@@ -13,16 +13,20 @@ export async function mastersOf(bench: Bench): Promise<{ id: string; address: st
   return machinesSchema.parse(JSON.parse(stdout)).filter(({ role }) => role === 'master')
 }
 
+export function cloudOf(bench: Bench): ReturnType<typeof openLocalCloud> {
+  const home = resolveHome({ ...process.env, HOLDFAST_HOME: join(bench.folder, 'home') })
+  const assets = async (): Promise<never> => {
+    throw new Error('the bench creates machines only through the command line')
+  }
+  return openLocalCloud({ home, storeUrl: home.storeUrl, assets, agent: assets })
+}
+
 /**
  * Kills followers and deletes their volumes. The leader of etcd `main` has everything that was acknowledged.
  * @returns `performance.now()` at the kill
  */
 export async function loseFollowers(bench: Bench, count: number): Promise<number> {
-  const home = resolveHome({ ...process.env, HOLDFAST_HOME: join(bench.folder, 'home') })
-  const assets = async (): Promise<never> => {
-    throw new Error('the bench creates machines only through the command line')
-  }
-  const cloud = openLocalCloud({ home, storeUrl: home.storeUrl, assets, agent: assets })
+  const cloud = cloudOf(bench)
   const { stdout } = await bench.holdfast(['etcd', 'status', bench.cluster, '--output', 'json'])
   const leader = (JSON.parse(stdout) as MemberStatus[]).find(
     ({ etcd, state }) => etcd === 'main' && state === 'leader',

@@ -23,14 +23,18 @@ const sampleEveryMs = 500
 /**
  * Runs `action`, and returns the CPU seconds that each program on this host used meanwhile, without the bench itself.
  * What a process does after its last sample is missed.
+ * @param isSteady for long-running processes: samples only twice, and adds their finished children to them
  */
-export async function secondsByProgram(action: () => Promise<unknown>): Promise<Map<string, number>> {
-  const before = sample()
+export async function secondsByProgram(
+  action: () => Promise<unknown>,
+  isSteady = false,
+): Promise<Map<string, number>> {
+  const before = sample(isSteady)
   const latest = new Map(before)
   const update = (): void => {
-    for (const [key, seen] of sample()) latest.set(key, seen)
+    for (const [key, seen] of sample(isSteady)) latest.set(key, seen)
   }
-  const timer = setInterval(update, sampleEveryMs)
+  const timer = isSteady ? undefined : setInterval(update, sampleEveryMs)
   await action().finally(() => clearInterval(timer))
   update()
   const used = new Map<string, number>()
@@ -39,15 +43,16 @@ export async function secondsByProgram(action: () => Promise<unknown>): Promise<
   return used
 }
 
+export const workloadsProgram = 'Holdfast workloads'
 export const eventsProgram = 'etcd events'
 
 function programOf(name: string, commandLine: () => string): string {
-  if (name === 'MainThread') return ownProgram
+  if (name === 'MainThread') return commandLine().endsWith('workloads\0') ? workloadsProgram : ownProgram
   return name === 'etcd' && commandLine().includes('.events.') ? eventsProgram : name
 }
 
 /** By ID and start time, because IDs are used again. */
-function sample(): Map<string, { program: string; seconds: number }> {
+function sample(withChildren: boolean): Map<string, { program: string; seconds: number }> {
   const found = new Map<string, { program: string; seconds: number }>()
   for (const pid of readdirSync('/proc').filter((name) => Number(name) > 0 && Number(name) !== process.pid)) {
     try {
@@ -56,7 +61,9 @@ function sample(): Map<string, { program: string; seconds: number }> {
       const program = programOf(name, () => readFileSync(`/proc/${pid}/cmdline`, 'utf8'))
       found.set(`${pid} ${fields[19]}`, {
         program,
-        seconds: (Number(fields[11]) + Number(fields[12])) / ticksPerSecond,
+        seconds:
+          fields.slice(11, withChildren ? 15 : 13).reduce((sum, ticks) => sum + Number(ticks), 0) /
+          ticksPerSecond,
       })
     } catch {
       // It has ended.

@@ -7,7 +7,7 @@ import { isReady, type Node } from '../src/kube/api/objects.ts'
 import { readKubeconfig } from '../src/state/pki/kubeconfig.ts'
 import { type KubeadmCluster, withKubeadmCluster } from './kubeadm.ts'
 import type { KubeadmMachine } from './kubeadm-machines.ts'
-import { loseFollowers, mastersOf } from './masters.ts'
+import { cloudOf, loseFollowers, mastersOf } from './masters.ts'
 import { type Bench, besideKubeadm, type Measurement } from './measurement.ts'
 
 /** The standby controllers and the add-ons of a new cluster start within this time. */
@@ -58,6 +58,17 @@ async function untilNewMasterServes(bench: Bench, former: readonly string[]): Pr
     const address = node.status?.addresses?.find(({ type }) => type === 'InternalIP')?.address
     const own = kubeApi({ ...entry, server: `https://${address}:${ports.apiserver}`, timeoutMs: 2_000 })
     await own.rawGet('/readyz').finally(own.close)
+    // `kubeadm join` waits for these too.
+    const host = await cloudOf(bench).host(node.metadata.name)
+    for (const port of [ports['kube-controller-manager'], ports['kube-scheduler']])
+      await host.run([
+        'kubectl',
+        '--kubeconfig=/etc/kubernetes/admin.conf',
+        `--server=https://127.0.0.1:${port}`,
+        '--insecure-skip-tls-verify',
+        'get',
+        '--raw=/healthz',
+      ])
     return performance.now()
   }
   return retry(probe, { timeoutMs: 300_000, everyMs: 500 }).finally(api.close)

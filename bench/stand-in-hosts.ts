@@ -55,7 +55,7 @@ mv "$answer $$" "$answer"
 const startScript = `
 own=$1 name=$2 port=$3 settings=$4 certificate=$5 shell=$6
 hostname "$name"
-mkdir -p "$own/opt/bin"
+mkdir -p "$own/opt/bin" "$own/opt/balancer"
 printf %s "$settings" >"$own/settings"
 printf %s "$certificate" >"$own/certificate"
 printf %s "$shell" >"$own/opt/bin/sh"
@@ -63,7 +63,8 @@ chmod +x "$own/opt/bin/sh"
 cp ${installedFile} "$own/opt/"
 mount --bind "$own/settings" ${settingsFile}
 mount --bind "$own/certificate" /var/lib/kubelet/pki/kubelet-client-current.pem
-mount --bind "$own/opt" /opt/holdfast
+mount --bind /opt/holdfast/balancer "$own/opt/balancer"
+mount --rbind "$own/opt" /opt/holdfast
 setsid --fork /usr/sbin/sshd -D -e -p "$port" -o PidFile=none -o UsePAM=no </dev/null >"$own/log" 2>&1`
 
 /**

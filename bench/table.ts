@@ -28,12 +28,6 @@ export const thisMachine = (): BenchResults['machine'] => ({
 export const allHold = (results: BenchResults): boolean =>
   results.sections.every((section) => !section.error && section.figures.every(holds))
 
-const marker = '<!-- The rest of this page is written by `npm run bench`. -->'
-
-/** Returns docs/measurements.md with these results in place of its present ones. */
-export const withResults = (page: string, results: BenchResults): string =>
-  `${page.split(marker)[0]}${marker}\n\n${renderResults(results)}`
-
 /** Markdown with one table per measurement. bench/results.json has every single value. */
 export function renderResults(results: BenchResults): string {
   const { machine } = results
@@ -41,30 +35,29 @@ export function renderResults(results: BenchResults): string {
     figures.filter((figure) => !holds(figure)).map(({ name }) => `- ${title}: ${name}`),
   )
   const lines = [
-    '## Results',
+    '# Results',
     '',
-    `On ${machine.cores} cores (${machine.processor}), ${machine.memoryGb} GB, Linux ${machine.kernel}.`,
+    '<!-- Written by `npm run bench`. -->',
+    '',
+    `On ${machine.cores} cores (${machine.processor}), ${machine.memoryGb} GB, Linux ${machine.kernel}. [Benchmarks](benchmarks.md) describes the methods.`,
     ...(missed.length > 0 ? ['', '**Missed bounds:**', '', ...missed] : []),
   ]
   for (const { title, rounds, figures, error } of results.sections) {
-    lines.push('', `### ${title}`, '', `Rounds: ${rounds}.`, '')
+    lines.push('', `## ${title}`, '', `Rounds: ${rounds}.`, '')
     if (error) lines.push(`Ended early: ${error}`, '')
     if (figures.length === 0) continue
-    lines.push('| Metric | Best | Median | Worst | Bound | Met |', '|---|---|---|---|---|---|')
+    lines.push('| Metric | Median (range) | Bound |', '|---|---|---|')
     for (const figure of figures) lines.push(row(figure))
   }
   return `${lines.join('\n')}\n`
 }
 
 function row(figure: Figure): string {
-  const show = (value: number): string => `${format(value)}${figure.unit ? ` ${figure.unit}` : ''}`
-  const bound = figure.atMost === undefined ? '' : `${figure.judged} ≤ ${show(figure.atMost)}`
-  const verdict = figure.atMost === undefined ? '' : holds(figure) ? 'yes' : '**no**'
-  const sorted = figure.values.toSorted((a, b) => a - b)
-  const [best = Number.NaN, worst = Number.NaN] = [sorted[0], sorted.at(-1)]
-  // A single value, such as a ratio of medians, has no spread.
-  const spread = (value: number): string => (sorted.length > 1 ? show(value) : '')
-  return `| ${[figure.name, spread(best), show(median(sorted)), spread(worst), bound, verdict].join(' | ')} |`
+  const { name, unit, values, judged, atMost } = figure
+  const [best, worst] = [Math.min(...values), Math.max(...values)]
+  const range = best < worst ? ` (${format(best)}–${format(worst)})` : ''
+  const bound = atMost === undefined ? '' : `${judged} ≤ ${atMost}${holds(figure) ? '' : ', **missed**'}`
+  return `| ${name} | ${format(median(values))}${unit && ` ${unit}`}${range} | ${bound} |`
 }
 
 const format = (value: number): string => (Number.isNaN(value) ? '–' : String(Number(value.toFixed(2))))

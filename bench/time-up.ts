@@ -1,5 +1,5 @@
 import type { Bench } from './measurement.ts'
-import { busiest, ownProgram, processorSeconds, secondsByProgram } from './processor.ts'
+import { busiest, ownProgram, processorSeconds, secondsByProgram, workloadsProgram } from './processor.ts'
 import { quietDisk } from './quiet-disk.ts'
 
 export const upArguments = (cluster: string): string[] => [
@@ -28,7 +28,11 @@ export async function timeUp(
   bench.say(`up: ${busiest(used)}`)
   await bench.deleteCluster()
   bench.upSeconds.push(seconds)
-  return { seconds, processorSeconds: work, ownSeconds: used.get(ownProgram) ?? Number.NaN }
+  return {
+    seconds,
+    processorSeconds: work,
+    ownSeconds: (used.get(ownProgram) ?? Number.NaN) + (used.get(workloadsProgram) ?? 0),
+  }
 }
 
 /** Bounds are ratios to `up` in the same run, so it is timed now if no earlier measurement did. */

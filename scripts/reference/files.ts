@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import { withResults } from '../../bench/table.ts'
+import { resultDocuments } from '../../bench/documents.ts'
 import { jsonSchemas } from '../../src/spec/schema.ts'
 import { commandsPage } from './commands-page.ts'
 import { declarationPage } from './declaration-page.ts'
@@ -14,7 +14,12 @@ export const generatedFiles = (): Record<string, string> => ({
   'docs/reference/declaration.md': declarationPage(),
   'docs/reference/errors.md': errorsPage(),
   'docs/reference/json.md': jsonPage(read('src/cli/json-output.ts')),
-  'docs/measurements.md': withResults(read('docs/measurements.md'), JSON.parse(read('bench/results.json'))),
+  ...Object.fromEntries(
+    Object.entries(resultDocuments(JSON.parse(read('bench/results.json')))).map(([path, text]) => [
+      `docs/${path}`,
+      text,
+    ]),
+  ),
   ...Object.fromEntries(
     Object.entries(jsonSchemas()).map(([name, schema]) => [
       `docs/schema/${name}`,

@@ -58,9 +58,9 @@ describe('results', () => {
 
     const page = renderResults(results)
 
-    expect(page).toContain('| it | 1 s | 2 s | 9.13 s | worst ≤ 3 s | **no** |\n')
-    expect(page).toContain('| it |  | 1 s |  | median ≤ 3 s | yes |')
-    expect(page).toContain('| it |  | 7 s |  |  |  |')
+    expect(page).toContain('| it | 2 s (1–9.13) | worst ≤ 3, **missed** |\n')
+    expect(page).toContain('| it | 1 s | median ≤ 3 |')
+    expect(page).toContain('| it | 7 s |  |')
     expect(page).toContain('Rounds: 3.')
     expect(page).not.toMatch(/2030|abc/)
     expect(page).toMatch(/Missed bounds.*\n\n- .*: it\n\n/)
@@ -80,13 +80,17 @@ describe('the published figures', () => {
   const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8')
   const results = JSON.parse(read('bench/results.json')) as BenchResults
 
+  it.each(['md', 'svg'])('docs/measurements.%s has a value for every figure', (ending) => {
+    expect(read(`docs/measurements.${ending}`)).not.toContain('NaN')
+  })
+
   it.each([
     ['bring-up', '`holdfast up`', 0],
     ['bring-up', 'plain kubeadm', 0],
     ['kills', 'follower: longest gap', 1],
     ['kills', 'leader: longest gap', 1],
-    ['kills', 'time to full recovery', 0],
-    ['kills-with-volumes', 'time to full recovery', 0],
+    ['replacement', 'Holdfast', 0],
+    ['replacement', 'kubeadm', 0],
   ])('the README has the median of %s, %s', (section, start, digits) => {
     const figures = results.sections.find(({ name }) => name === section)?.figures
     const values = figures?.find(({ name }) => name.startsWith(start))?.values ?? []
