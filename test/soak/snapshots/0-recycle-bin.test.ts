@@ -194,7 +194,11 @@ test('a volume does not expire while another PV refers to its storage', async ()
   await expect
     .poll(async () => (await read('moved')).metadata.annotations[postponedKey], { timeout: 10_000 })
     .toBeDefined()
-  expect((await emptyBin(live.api, { volume: 'moved' })).skipped).toHaveLength(1)
+  for (const isDryRun of [true, false])
+    expect(await emptyBin(live.api, { volume: 'moved' }, { isDryRun })).toMatchObject({
+      volumes: [],
+      skipped: [{ name: 'moved' }],
+    })
   await becomes('moved', 'Released Retain 72h')
   await live.api.delete(`${volumes}/copy`)
   await expect.poll(() => live.api.tryGet(`${volumes}/copy`), { timeout }).toBeUndefined()
