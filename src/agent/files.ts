@@ -4,8 +4,8 @@ import { ignoreErrno } from '../base/errors.ts'
 import { readIfThere as readInThreadPool, writeDurably as writeAside } from '../base/system/files.ts'
 
 /**
- * Loops poll many small files, and the thread pool costs several times more than reading them. Only data disks, which
- * may hang, are read there.
+ * Loops poll many small files, and the thread pool costs several times more than reading them. Files outside /etc and
+ * /run still use it, because a data disk may hang.
  */
 export async function readIfThere(path: string): Promise<string | undefined> {
   if (!/^\/(etc|run)\//.test(path)) return readInThreadPool(path)
