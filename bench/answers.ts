@@ -1,6 +1,6 @@
 import { resolveHome } from '../src/base/system/home.ts'
 import { cachedKubectl } from '../src/operations/access/kubectl.ts'
-import { type Figure, type Measurement, median } from './measurement.ts'
+import { type Figure, type Measurement, ratio } from './measurement.ts'
 
 /** How long a user waits for an answer of the released executable, from its start to its end. The commands take turns. */
 export const answers: Measurement = {
@@ -31,13 +31,8 @@ export const answers: Measurement = {
         ({ name, values }): Figure => ({ name, unit: 's', values, judged: 'median' }),
       ),
       ...ours.map(
-        ({ name, values, atMost }): Figure => ({
-          name: `${name} vs. kubectl, ratio of the medians`,
-          unit: 'times',
-          values: [median(values) / median(kubectl.values)],
-          judged: 'median',
-          atMost,
-        }),
+        ({ name, values, atMost }): Figure =>
+          ratio(`${name} vs. kubectl, ratio of the medians`, values, kubectl.values, atMost),
       ),
     ]
   },

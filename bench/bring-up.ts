@@ -1,5 +1,5 @@
 import { withKubeadmCluster } from './kubeadm.ts'
-import { type Measurement, median } from './measurement.ts'
+import { type Measurement, ratio } from './measurement.ts'
 import { timeUp, warmUp } from './time-up.ts'
 
 /** Compares `up` with plain kubeadm. The two alternate, so that both see the same noise. */
@@ -36,13 +36,7 @@ export const bringUp: Measurement = {
         judged: 'median',
       },
       { name: 'plain kubeadm, machines already booted', unit: 's', values: theirs, judged: 'median' },
-      {
-        name: 'ratio of the medians, Holdfast to kubeadm',
-        unit: 'times',
-        values: [median(ours) / median(theirs)],
-        judged: 'median',
-        atMost: 0.4,
-      },
+      ratio('ratio of the medians, Holdfast to kubeadm', ours, theirs, 0.4),
     ]
   },
 }

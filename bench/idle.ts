@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { withConvertedCluster } from './conversion.ts'
 import { withKubeadmCluster } from './kubeadm.ts'
-import { type Bench, type Figure, type Measurement, median } from './measurement.ts'
+import { type Bench, type Figure, type Measurement, ratio } from './measurement.ts'
 import { busiest, eventsProgram, secondsByProgram, workloadsProgram } from './processor.ts'
 
 /** A new cluster takes its first backup after a minute, and its agents poll more often at first. */
@@ -35,13 +35,7 @@ const share = (name: string, rounds: readonly Usage[], part: keyof Usage = 'clus
 const compared = (ours: Figure, theirs: Figure): Figure[] => [
   ours,
   theirs,
-  {
-    name: 'ratio of the medians',
-    unit: 'times',
-    values: [median(ours.values) / median(theirs.values)],
-    judged: 'median',
-    atMost,
-  },
+  ratio('ratio of the medians', ours.values, theirs.values, atMost),
 ]
 
 /** One after the other, because two clusters would share the processors' caches. */

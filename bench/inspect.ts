@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import type { Inspection } from '../src/features/inspect/report.ts'
-import { type Bench, type Figure, type Measurement, median } from './measurement.ts'
+import { type Bench, type Measurement, ratio } from './measurement.ts'
 import { type Size, standInApi } from './stand-in-api.ts'
 
 /** The exit codes of a report. */
@@ -29,14 +29,6 @@ export const inspect: Measurement = {
     ]
   },
 }
-
-const ratio = (name: string, one: number[], other: number[], atMost?: number): Figure => ({
-  name,
-  unit: 'times',
-  values: [median(one) / median(other)],
-  judged: 'median',
-  atMost,
-})
 
 export const inspectLarge: Measurement = {
   name: 'inspect-large',

@@ -22,7 +22,7 @@ export function cloudOf(bench: Bench): ReturnType<typeof openLocalCloud> {
 }
 
 /**
- * Kills followers and deletes their volumes. The leader of etcd `main` has everything that was acknowledged.
+ * Kills followers and deletes their volumes. The etcd `main` leader survives, so every acknowledged write does too.
  * @returns `performance.now()` at the kill
  */
 export async function loseFollowers(bench: Bench, count: number): Promise<number> {

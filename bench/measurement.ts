@@ -68,17 +68,20 @@ export const judgedValue = ({ values, judged }: Figure): number =>
 export const holds = (figure: Figure): boolean =>
   figure.atMost === undefined || judgedValue(figure) <= figure.atMost
 
+/** The ratio of two medians. */
+export const ratio = (name: string, one: number[], other: number[], atMost?: number): Figure => ({
+  name,
+  unit: 'times',
+  values: [median(one) / median(other)],
+  judged: 'median',
+  atMost,
+})
+
 /** Healing and upgrading are meant to take at most a share of kubeadm's time. */
 export const besideKubeadm = (what: string, ours: number[], theirs: number[], atMost = 0.5): Figure[] => [
   { name: `Holdfast, ${what}`, unit: 's', values: ours, judged: 'median' },
   { name: 'kubeadm, excluding operator response time', unit: 's', values: theirs, judged: 'median' },
-  {
-    name: 'ratio of the medians, Holdfast to kubeadm',
-    unit: 'times',
-    values: [median(ours) / median(theirs)],
-    judged: 'median',
-    atMost,
-  },
+  ratio('ratio of the medians, Holdfast to kubeadm', ours, theirs, atMost),
 ]
 
 /** The same measurement with few and with many of something, and how much it may grow. */
@@ -95,11 +98,5 @@ export const growth = (
 ): Figure[] => [
   { name: `${what}, ${few} ${of}`, unit, values: small, judged: 'median' },
   { name: `${what}, ${many} ${of}`, unit, values: large, judged: 'median' },
-  {
-    name: `${what}, ratio of the medians`,
-    unit: 'times',
-    values: [median(large) / median(small)],
-    judged: 'median',
-    atMost,
-  },
+  ratio(`${what}, ratio of the medians`, large, small, atMost),
 ]

@@ -10,7 +10,7 @@ import {
 import { readBack } from '../src/features/drills/readback.ts'
 import type { Backup } from '../src/state/backups/backup.ts'
 import { loseFollowers } from './masters.ts'
-import { type Bench, type Measurement, median } from './measurement.ts'
+import { type Bench, type Measurement, ratio } from './measurement.ts'
 import { processorSeconds } from './processor.ts'
 import { ensureUpTimed } from './time-up.ts'
 
@@ -83,13 +83,7 @@ export const recovery: Measurement = {
         values: recovered,
         judged: 'median',
       },
-      {
-        name: 'ratio of the medians, that time to `up`',
-        unit: 'times',
-        values: [median(recovered) / median(bench.upSeconds)],
-        judged: 'median',
-        atMost: 1,
-      },
+      ratio('ratio of the medians, that time to `up`', recovered, bench.upSeconds, 1),
       { name: 'acknowledged writes lost', unit: '', values: lost, judged: 'worst', atMost: 0 },
     ]
   },
