@@ -1,6 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../base/errors.ts'
 import type { AgentContext } from './context.ts'
+import { tick } from './tick.ts'
 
 type Reporter = Pick<AgentContext, 'reportWaiting'>
 /** An error is reported as the part's waiting reason. Any result but `skipped` clears that reason. */
@@ -23,6 +23,6 @@ export async function attempt(context: Reporter, part: string, task: Task): Prom
 export async function repeat(context: Reporter, part: string, pause: Pause, task: Task): Promise<never> {
   for (;;) {
     const hasSucceeded = await attempt(context, part, task)
-    await (typeof pause === 'number' ? sleep(pause) : pause(hasSucceeded))
+    await (typeof pause === 'number' ? tick(pause) : pause(hasSucceeded))
   }
 }

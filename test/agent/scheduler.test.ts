@@ -1,5 +1,7 @@
+import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { attempt, type Pause, repeat, type Task } from '../../src/agent/scheduler.ts'
+import { alignedPauseMs, tickMs } from '../../src/agent/tick.ts'
 
 const succeed = async () => {}
 const fail = () => Promise.reject(new Error('down'))
@@ -53,4 +55,19 @@ test('an attempt reports a task that throws before it returns a promise', async 
   })
 
   expect([hasSucceeded, context.reports]).toEqual([false, ['etcd: down']])
+})
+
+test('idle loops wake up on the same ticks, at most half a tick early or late', () => {
+  fc.assert(
+    fc.property(fc.integer({ min: tickMs, max: 3_600_000 }), fc.nat(), (pauseMs, nowMs) => {
+      const alignedMs = alignedPauseMs(pauseMs, nowMs)
+
+      expect((nowMs + alignedMs) % tickMs).toBe(0)
+      expect(Math.abs(alignedMs - pauseMs)).toBeLessThanOrEqual(tickMs / 2)
+    }),
+  )
+})
+
+test('a pause that is shorter than a tick is not aligned', () => {
+  expect(alignedPauseMs(150, 1_010)).toBe(150)
 })

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fasterVoter, isSlow, meanSyncMs, type Syncs } from '../../core/quorum/slow-disk.ts'
 import { type EtcdClient, etcdClient } from '../../kube/etcd/client.ts'
 import { recordEvent } from '../events/record.ts'
+import { tick } from '../tick.ts'
 import { readEtcdClientPki } from './client-pki.ts'
 
 const pollIntervalMs = 3_000
@@ -29,7 +30,7 @@ async function watchWhileItLeads(ownUrl: () => string): Promise<string | undefin
   const open = (url: string): EtcdClient =>
     etcdClient({ ...tls, endpoints: [url], timeoutMs: pollIntervalMs })
   try {
-    for (let before: Syncs | undefined; ; await sleep(pollIntervalMs)) {
+    for (let before: Syncs | undefined; ; await tick(pollIntervalMs)) {
       const { memberId, leaderId } = await own.status()
       const now = memberId === leaderId ? await syncsOf(own) : undefined
       const moved = isSlow(meanSyncMs(before, now)) && (await transferToFasterVoter(own, memberId, open))

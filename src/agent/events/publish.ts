@@ -1,9 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { createEvent, eventsPath, type KubernetesEvent } from '../../kube/api/kubernetes-event.ts'
 import { type AgentEvent, eventsFormat } from '../../state/store/events.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
+import { tick } from '../tick.ts'
 import { loadEvents, recordedEvents, saveEvents } from './record.ts'
 
 /** Sends all events of this machine to one destination. If it throws, it is retried. */
@@ -22,7 +22,7 @@ export async function publishEvents(destinations: readonly Destination[]): Promi
 
 async function keepCurrent(destination: Destination): Promise<never> {
   let sent: readonly AgentEvent[] | undefined
-  for (let pauseMs = pollIntervalMs; ; await sleep(pauseMs)) {
+  for (let pauseMs = pollIntervalMs; ; await tick(pauseMs)) {
     const events = recordedEvents()
     if (events === sent || events.length === 0) continue
     try {

@@ -1,10 +1,10 @@
 import { Agent as PlainAgent } from 'node:http'
 import { Agent as SecureAgent } from 'node:https'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { readText, sendRequest } from '../../base/system/http.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { Node } from '../../kube/api/objects.ts'
 import { healthUrls } from '../../kube/config/health-urls.ts'
+import { tick } from '../tick.ts'
 import { controlPlaneCondition, failingIn } from './node-conditions.ts'
 
 const everyMs = 10_000
@@ -23,7 +23,7 @@ export async function reportOwnHealth(
 ): Promise<never> {
   const check = ownHealth(name, api, node, isHealthy)
   for (;;) {
-    await sleep(everyMs)
+    await tick(everyMs)
     // Nothing is repaired without the API, and the next check retries.
     await check().catch(() => {})
   }

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { fromKubeconfig, isKubeReason } from '../../kube/api/api.ts'
@@ -9,6 +8,7 @@ import { type AgentContext, kubeletConf } from '../context.ts'
 import { nodeFacts } from '../facts.ts'
 import type { Objects } from '../object-watch.ts'
 import { isStopped } from '../stopped.ts'
+import { tick } from '../tick.ts'
 
 /** Time for a newly started kubelet to register itself. */
 const graceMs = 15_000
@@ -36,7 +36,7 @@ export async function keepRegistered(
   const report = (reason: string | undefined): void => context.reportWaiting('registration', reason)
   let dueMs = performance.now() + graceMs
   for (;;) {
-    await sleep(node.pollIntervalMs)
+    await tick(node.pollIntervalMs)
     const exists = await node.exists()
     if (exists) dueMs = 0
     if (exists !== false || isStopped('kubelet')) report(undefined)

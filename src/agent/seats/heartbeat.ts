@@ -1,7 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { type Heartbeat, heartbeatFormat } from '../../state/store/heartbeats.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { AgentContext } from '../context.ts'
+import { tick } from '../tick.ts'
 
 const everyMs = 20_000
 const pollIntervalMs = 1_000
@@ -14,8 +14,8 @@ export async function runHeartbeat(
 ): Promise<never> {
   const beat = heartbeats(context, waiting, seat)
   for (;;) {
-    await beat().catch(() => sleep(pollIntervalMs * 4))
-    await sleep(pollIntervalMs)
+    await beat().catch(() => tick(pollIntervalMs * 4))
+    await tick(pollIntervalMs)
   }
 }
 

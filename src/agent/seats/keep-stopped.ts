@@ -8,7 +8,7 @@ import { writeIfChanged } from '../files.ts'
 import { repeat } from '../scheduler.ts'
 import { endStaticPod, hasManifest } from '../static-pod.ts'
 import { readMarks, restartSuffix } from '../stopped.ts'
-import { tick } from '../tick.ts'
+import { tickMs } from '../tick.ts'
 import { stopEtcd } from './etcd/process.ts'
 
 /**
@@ -17,7 +17,7 @@ import { stopEtcd } from './etcd/process.ts'
  */
 export async function keepStopped(context: AgentContext): Promise<never> {
   const ended = new Set<ComponentName>()
-  return repeat(context, 'stopping', tick, async () => {
+  return repeat(context, 'stopping', tickMs, async () => {
     const marks = readMarks()
     const named = [...marks].filter(([, mark]) => mark === 'stop').map(([name]) => name)
     context.reportWaiting(stoppedPart, named.length > 0 ? named.join(', ') : undefined)

@@ -1,8 +1,8 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../../base/errors.ts'
 import type { Machine } from '../../../core/inventory.ts'
 import type { AgentContext } from '../../context.ts'
 import { etcdHostsFile, writeHosts } from '../../node/hosts-file.ts'
+import { tick } from '../../tick.ts'
 import { readSeats } from './claim.ts'
 import type { EtcdMemberLoop } from './member.ts'
 
@@ -43,7 +43,7 @@ export async function keepHosts(context: AgentContext, members: readonly EtcdMem
   for (;;) {
     formed ||= members.every(({ votes }) => votes)
     const isIdle = formed && performance.now() > busyUntilMs
-    await sleep(formed ? (isIdle ? idlePauseMs : busyPauseMs) : formingPauseMs)
+    await tick(formed ? (isIdle ? idlePauseMs : busyPauseMs) : formingPauseMs)
     const machines = await machinesNow(context)
     const addresses = machines
       .map(({ id, address }) => `${id} ${address}`)
