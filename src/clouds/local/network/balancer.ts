@@ -26,6 +26,11 @@ import { haproxiesIn } from './haproxy-processes.ts'
 
 const startTimeoutMs = 20_000
 const adminSocket = '/run/admin.sock'
+/**
+ * Each check is a TLS handshake, and they add up to much of an idle cluster's CPU time. They only have to detect an
+ * apiserver that hangs: the daemon removes dead machines, and failed connections mark a server down.
+ */
+const checkIntervalsMs = { up: 1_000 }
 
 interface BalancerServer extends BalancerTarget, Omit<SlotState, 'address'> {}
 
@@ -72,6 +77,7 @@ export async function ensureBalancer(
         endpoint,
         apiserverPort: ports.apiserver,
         slots,
+        checkIntervalsMs,
         adminSocket,
         uid: unprivilegedId,
         gid: unprivilegedId,
