@@ -35,6 +35,7 @@ import {
   type MeasuredSection,
   renderResults,
   thisMachine,
+  thisProcessor,
 } from './table.ts'
 import { trial } from './trial.ts'
 import { upgrade } from './upgrade.ts'
@@ -116,7 +117,14 @@ async function main(): Promise<number> {
     for (const measurement of measurements.filter(({ name }) => wanted.includes(name))) {
       bench.say(`== ${measurement.title}`)
       const { name, title, runsOnce } = measurement
-      const about = { name, title, at: new Date().toISOString(), commit, rounds: runsOnce ? 1 : rounds }
+      const about = {
+        name,
+        title,
+        at: new Date().toISOString(),
+        commit,
+        processor: thisProcessor(),
+        rounds: runsOnce ? 1 : rounds,
+      }
       const section = await measurement.run(bench).then(
         (figures): MeasuredSection => ({ ...about, figures }),
         (error: unknown): MeasuredSection => ({ ...about, figures: [], error: messageOf(error) }),

@@ -7,6 +7,8 @@ export interface MeasuredSection {
   /** RFC 3339. */
   at: string
   commit: string
+  /** Sections are measured one by one, and not always on the same host. */
+  processor: string
   rounds: number
   figures: Figure[]
   /** Why it ended early, if it did. */
@@ -14,16 +16,17 @@ export interface MeasuredSection {
 }
 
 export interface BenchResults {
-  machine: { cores: number; processor: string; memoryGb: number; kernel: string }
+  machine: { cores: number; memoryGb: number; kernel: string }
   sections: MeasuredSection[]
 }
 
 export const thisMachine = (): BenchResults['machine'] => ({
   cores: cpus().length,
-  processor: cpus()[0]?.model.trim() ?? 'unknown',
   memoryGb: Math.round(totalmem() / 2 ** 30),
   kernel: release(),
 })
+
+export const thisProcessor = (): string => cpus()[0]?.model.trim() ?? 'unknown'
 
 export const allHold = (results: BenchResults): boolean =>
   results.sections.every((section) => !section.error && section.figures.every(holds))
@@ -39,11 +42,11 @@ export function renderResults(results: BenchResults): string {
     '',
     '<!-- Written by `npm run bench`. -->',
     '',
-    `On ${machine.cores} cores (${machine.processor}), ${machine.memoryGb} GB, Linux ${machine.kernel}. [Benchmarks](benchmarks.md) describes the methods.`,
+    `On ${machine.cores} cores, ${machine.memoryGb} GB, Linux ${machine.kernel}. [Benchmarks](benchmarks.md) describes the methods.`,
     ...(missed.length > 0 ? ['', '**Missed bounds:**', '', ...missed] : []),
   ]
-  for (const { title, rounds, figures, error } of results.sections) {
-    lines.push('', `## ${title}`, '', `Rounds: ${rounds}.`, '')
+  for (const { title, rounds, processor, figures, error } of results.sections) {
+    lines.push('', `## ${title}`, '', `Rounds: ${rounds}. CPU: ${processor}.`, '')
     if (error) lines.push(`Ended early: ${error}`, '')
     if (figures.length === 0) continue
     lines.push('| Metric | Median (range) | Bound |', '|---|---|---|')

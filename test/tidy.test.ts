@@ -3,7 +3,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { cloudNames } from '../src/clouds/registry.ts'
 
-/** Rules for the sources that no linter checks. docs/contributing/development.md lists them. */
+/** Rules for the sources that no linter checks. */
 const root = join(import.meta.dirname, '..')
 const files = filesBelow('src')
 

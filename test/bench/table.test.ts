@@ -15,12 +15,13 @@ const figure = (values: number[], judged: Figure['judged'], atMost?: number): Fi
 })
 
 const resultsOf = (figures: Figure[], error?: string): BenchResults => ({
-  machine: { cores: 2, processor: 'P', memoryGb: 24, kernel: '6.1' },
+  machine: { cores: 2, memoryGb: 24, kernel: '6.1' },
   sections: [
     {
       name: 'n',
       title: 'Title',
       at: '2030-01-01T00:00:00Z',
+      processor: 'P',
       commit: 'abc',
       rounds: 3,
       figures,
