@@ -24,7 +24,7 @@ const missingFrom = (path: string): string[] =>
 function handOverHome(dir: string): void {
   for (const name of ['store', 'credentials', 'backups', 'backup.key', 'backup.pub', 'drills', 'ssh'])
     inheritOwner(join(dir, name))
-  for (const name of ['open', 'images']) inheritOwner(join(dir, name), 0)
+  for (const name of ['open', 'open/lock', 'images']) inheritOwner(join(dir, name), 0)
 }
 
 /** The owner can then add to the cache. The assets themselves keep their owners, because machines see those. */

@@ -34,9 +34,10 @@ async function runAndExit(changes: object, meanwhile: () => void): Promise<void>
 }
 
 describe.runIf(process.geteuid?.() === 0)('root in a user’s folders', () => {
-  test('keeps only the machines and the assets', async () => {
+  test('keeps only the machines, the assets and open snapshots', async () => {
     await runAndExit({ caller }, () => {
       put('home/credentials/try/kubeconfig', 'home/backup.key', 'home/backups/try/1/a', 'home/local/log')
+      put('home/open/lock', 'home/open/try_1/kubeconfig')
       put('cache/locks/etcd.lock', 'cache/agent/a.cjs', 'cache/assets/etcd/1/files/etcd')
     })
 
@@ -46,6 +47,8 @@ describe.runIf(process.geteuid?.() === 0)('root in a user’s folders', () => {
       'cache/assets/etcd/1/files/etcd',
       'home/local',
       'home/local/log',
+      'home/open/try_1',
+      'home/open/try_1/kubeconfig',
     ])
   })
 

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { closeSync, existsSync, openSync } from 'node:fs'
 import { readdir, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { ignoreErrno } from '../../../base/errors.ts'
 import { identityOf, isRunning, killProcess, type ProcessIdentity } from '../../../base/exec/process.ts'
 import { withHostLock } from '../../../base/system/host-lock.ts'
 import { type KubeApi, kubeApi } from '../../../kube/api/api.ts'
@@ -111,10 +112,18 @@ export async function closeFolder(folder: string): Promise<void> {
   await rm(folder, { recursive: true, force: true })
 }
 
-/** Cleans up after a killed command or a reboot. The caller holds the lock. */
-export async function closeBroken(parent: string): Promise<void> {
+/** The open snapshots that this user can read. Others belong to root, which shares the home directory under sudo. */
+export async function ownFolders(parent: string): Promise<string[]> {
+  const folders: string[] = []
   for (const entry of existsSync(parent) ? await readdir(parent, { withFileTypes: true }) : []) {
     const folder = join(parent, entry.name)
-    if (entry.isDirectory() && !(await readServed(folder))) await closeFolder(folder)
+    if (entry.isDirectory() && (await readdir(folder).catch(ignoreErrno('ENOENT', 'EACCES'))))
+      folders.push(folder)
   }
+  return folders
+}
+
+/** Cleans up after a killed command or a reboot. The caller holds the lock. */
+export async function closeBroken(parent: string): Promise<void> {
+  for (const folder of await ownFolders(parent)) if (!(await readServed(folder))) await closeFolder(folder)
 }

@@ -1,7 +1,6 @@
-import { existsSync } from 'node:fs'
-import { mkdir, readdir } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import { hostname } from 'node:os'
-import { extname, join } from 'node:path'
+import { basename, extname, join } from 'node:path'
 import { sha256Of } from '../../../base/digest.ts'
 import { asStep, warn } from '../../../base/events.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
@@ -17,6 +16,7 @@ import {
   etcdConnection,
   idleMs,
   markUsed,
+  ownFolders,
   readServed,
   recordServed,
   renewLeases,
@@ -56,8 +56,8 @@ export async function openSnapshot(
   master: Master | undefined,
 ): Promise<OpenSnapshot> {
   const parent = join(operation.home.dir, 'open')
-  // Other users may open the same snapshot on this master.
-  const facts = [snapshot.identity, snapshot.encryption, master?.id, hostname(), parent]
+  // Other users may open the same snapshot on this master, and so may root in this home directory.
+  const facts = [snapshot.identity, snapshot.encryption, master?.id, hostname(), parent, process.geteuid?.()]
   const id = sha256Of(JSON.stringify(facts)).slice(0, 16)
   const folder = join(parent, `${snapshot.cluster ?? ''}_${id}`)
   const scratch = master ? await onMaster(master.cloud, master.id, id) : onWorkstation(operation, folder)
@@ -102,8 +102,8 @@ export async function openSnapshot(
 /** Stops the servers of a cluster's open backups, and deletes their decrypted copies. */
 export async function closeSnapshots({ home }: Operation, cluster: string): Promise<void> {
   const parent = join(home.dir, 'open')
-  for (const name of existsSync(parent) ? await readdir(parent) : [])
-    if (name.startsWith(`${cluster}_`)) await withOpenLock(parent, () => closeFolder(join(parent, name)))
+  for (const folder of await ownFolders(parent))
+    if (basename(folder).startsWith(`${cluster}_`)) await withOpenLock(parent, () => closeFolder(folder))
 }
 
 /** The caller holds the lock. */
