@@ -82,6 +82,11 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
       return JSON.stringify(ready?.sort()) === JSON.stringify(names)
     })
 
+  async function releaseAfter(ms: number): Promise<void> {
+    await sleep(ms)
+    for (const server of servers) server.release()
+  }
+
   beforeEach(async () => {
     folder = await mkdtemp(join(tmpdir(), 'hf-balancer-'))
     // The cache is the user's: HAProxy is the one of the machines' root.
@@ -128,12 +133,12 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
     await ensureBalancer(home, cluster, [one])
     await up(['one'])
     const before = await balancerState(home, cluster)
-    const slow = ask('/slow', 3_000)
+    const slow = ask('/slow', 10_000)
 
     await setTargets(home, cluster, [one, two])
     await up(['one', 'two'])
     const draining = ask('/slow', 3_000)
-    await setTargets(home, cluster, [two])
+    await Promise.all([setTargets(home, cluster, [two]), releaseAfter(600)])
 
     expect(await slow).toBe('one')
     expect(['one', 'two']).toContain(await draining)
@@ -146,12 +151,12 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
   test('drains a target: new connections go elsewhere, the one in flight ends well', async () => {
     await ensureBalancer(home, cluster, [one])
     await up(['one'])
-    const inFlight = ask('/slow', 3_000)
+    const inFlight = ask('/slow', 10_000)
     await sleep(50)
     await setTargets(home, cluster, [one, two])
     await up(['one', 'two'])
 
-    const left = await drainTarget(home, cluster, 'one', 2_000)
+    const [left] = await Promise.all([drainTarget(home, cluster, 'one', 2_000), releaseAfter(600)])
 
     expect(left).toBe(0)
     expect(await inFlight).toBe('one')
@@ -178,6 +183,7 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
 
     await sleep(1_100)
     await closeDeadSessions(home, cluster)
+    await releaseAfter(0)
 
     expect(await stale).toBe('cut')
     expect(await fresh).toBe('two')

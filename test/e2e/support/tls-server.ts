@@ -13,12 +13,15 @@ export interface FakeApiserver {
   handshakeTakesMs: number
   /** Paths of the readiness checks seen. */
   readonly checked: string[]
+  /** Answers all requests for /slow, which wait until then. */
+  release(): void
   stop(): Promise<void>
 }
 
 export async function fakeApiserver(name: string, address: string, port: number): Promise<FakeApiserver> {
   const { key, cert } = await selfSigned(name)
   const state = { ready: true, checkTakesMs: 0, handshakeTakesMs: 0, checked: [] as string[] }
+  const released = Promise.withResolvers<void>()
   const https = createServer({ key, cert }, (request, response) => {
     if (request.url?.startsWith('/readyz')) {
       state.checked.push(request.url)
@@ -26,7 +29,7 @@ export async function fakeApiserver(name: string, address: string, port: number)
       return
     }
     if (request.url === '/slow') {
-      setTimeout(() => response.end(name), 600)
+      void released.promise.then(() => response.end(name))
       return
     }
     if (request.url === '/watch') {
@@ -45,6 +48,7 @@ export async function fakeApiserver(name: string, address: string, port: number)
     server.listen(port, address, resolve)
   })
   return Object.assign(state, {
+    release: released.resolve,
     stop: async () => {
       https.closeAllConnections()
       await new Promise((resolve) => server.close(resolve))

@@ -35,7 +35,7 @@ describe('haproxy.cfg', () => {
     expect(text).toMatch(/timeout connect 300ms/)
   })
 
-  test('a dead master is out by its checks alone in little more than a second', () => {
+  test('the default checks alone mark a dead master down in little more than a second', () => {
     const { checkIntervalMs, connectTimeoutMs, fastCheckIntervalMs, fall } = balancerTimes
     // A check's connection may take the connect time-out, in the fast round as well.
     const worst = checkIntervalMs + fall * connectTimeoutMs + (fall - 1) * fastCheckIntervalMs
