@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { sha256Of } from '../base/digest.ts'
-import { isErrno } from '../base/errors.ts'
+import { ignoreErrno, isErrno } from '../base/errors.ts'
 import { syncFileSystem } from './command.ts'
 import { describeTree, formatManifest } from './manifest.ts'
 
@@ -95,6 +95,8 @@ async function moveAside(cache: string, asset: AssetId, folder: string): Promise
 async function removeLeftovers(parent: string, key: string): Promise<void> {
   const names = await readdir(parent).catch(() => [])
   for (const name of names) {
-    if (name.startsWith(`.${key}-`)) await rm(join(parent, name), { recursive: true, force: true })
+    if (!name.startsWith(`.${key}-`)) continue
+    // Only root can remove what it left under sudo.
+    await rm(join(parent, name), { recursive: true, force: true }).catch(ignoreErrno('EACCES'))
   }
 }

@@ -24,12 +24,13 @@ const missingFrom = (path: string): string[] =>
 function handOverHome(dir: string): void {
   for (const name of ['store', 'credentials', 'backups', 'backup.key', 'backup.pub', 'drills', 'ssh'])
     inheritOwner(join(dir, name))
-  for (const name of ['open', 'open/lock', 'images']) inheritOwner(join(dir, name), 0)
+  for (const name of ['open', 'images']) inheritOwner(join(dir, name), 0)
+  for (const name of ['lock', 'search']) inheritOwner(join(dir, 'open', name))
 }
 
-/** The owner can then add to the cache. The assets themselves keep their owners, because machines see those. */
+/** The owner can then add and replace assets. The assets' own files keep their owners, because machines see those. */
 export function handOverCache(cache: string): void {
   for (const name of ['agent', 'downloads', 'locks', 'machines']) inheritOwner(join(cache, name))
-  inheritOwner(join(cache, 'assets'), 1)
+  inheritOwner(join(cache, 'assets'), 2)
   for (const name of ['damaged', 'outdated']) inheritOwner(join(cache, name), 0)
 }

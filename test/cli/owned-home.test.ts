@@ -37,12 +37,11 @@ describe.runIf(process.geteuid?.() === 0)('root in a user’s folders', () => {
   test('keeps only the machines, the assets and open snapshots', async () => {
     await runAndExit({ caller }, () => {
       put('home/credentials/try/kubeconfig', 'home/backup.key', 'home/backups/try/1/a', 'home/local/log')
-      put('home/open/lock', 'home/open/try_1/kubeconfig')
+      put('home/open/lock', 'home/open/search/snapshot.db', 'home/open/try_1/kubeconfig')
       put('cache/locks/etcd.lock', 'cache/agent/a.cjs', 'cache/assets/etcd/1/files/etcd')
     })
 
     expect(ofRoot()).toEqual([
-      'cache/assets/etcd/1',
       'cache/assets/etcd/1/files',
       'cache/assets/etcd/1/files/etcd',
       'home/local',
