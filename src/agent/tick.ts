@@ -8,7 +8,7 @@ export function alignedPauseMs(pauseMs: number, nowMs: number): number {
 }
 
 /**
- * The pause of a loop that also runs while the cluster is idle, give or take 200 ms. All such loops wake up on the same
+ * The pause of a loop that also runs while the cluster is idle, give or take 200 ms. Its callers wake up on the same
  * ticks, because waking up costs more than most of their checks.
  */
 export const tick = (pauseMs = tickMs): Promise<void> => sleep(alignedPauseMs(pauseMs, performance.now()))
