@@ -18,7 +18,7 @@ export interface Clock {
 export type Clocks = ReadonlyMap<string, Clock>
 
 /** A crash-looping component is healthy between crashes, but not for this long. */
-const recoveredMs = 60_000
+export const recoveredMs = 60_000
 /** A longer gap means that the observer itself was suspended, and the others may have been too. */
 export const longestPauseMs = 60_000
 
@@ -32,8 +32,9 @@ export function advanceClocks(
   const known: Clocks = elapsedMs > longestPauseMs ? new Map() : clocks
   return new Map(
     machines.map((machine) => {
-      const stage = [machine.state, machine.node === 'missing', history.machines[machine.id]].join()
-      return [machine.id, advanceClock(known.get(machine.id), isBroken(machine), stage, elapsedMs)]
+      const { id, state, node, isJoining } = machine
+      const stage = [state, node === 'missing', isJoining, history.machines[id]].join()
+      return [id, advanceClock(known.get(id), isBroken(machine), stage, elapsedMs)]
     }),
   )
 }

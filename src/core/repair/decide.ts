@@ -3,8 +3,8 @@ import { ETCD_NAMES, type EtcdName, type InstanceGroupSpec, type Role } from '..
 import { dataLoss, describeLoss, type Loss } from '../plan/data-loss.ts'
 import type { ComponentName } from '../quorum/components.ts'
 import { hasQuorum } from '../quorum/majority.ts'
-import type { Clocks } from './clocks.ts'
-import { isBroken, isNodeDown, isOnPurpose, type MachineObservation, problemOf } from './health.ts'
+import { type Clocks, recoveredMs } from './clocks.ts'
+import { hasJoined, isBroken, isNodeDown, isOnPurpose, type MachineObservation, problemOf } from './health.ts'
 import { predecessorsOf, type RepairHistory, replacementsOf } from './history.ts'
 
 /** What the coordinating master gathers once a machine has been unhealthy for a while. */
@@ -99,8 +99,7 @@ const countedMs = ({ clocks }: Situation, { id }: MachineObservation): number =>
 
 function remainingMs(situation: Situation, machine: MachineObservation): number {
   const { groups, history, bootMs } = situation
-  const mayBeBooting =
-    machine.node === 'missing' || machine.isJoining || history.machines[machine.id] !== undefined
+  const mayBeBooting = !hasJoined(machine) || history.machines[machine.id] !== undefined
   const timeoutMs = Math.max(repairAfterMs(groups.get(machine.group) ?? {}), mayBeBooting ? bootMs : 0)
   const backOff = nextRepair(situation, machine) === 'replace' ? 2 ** predecessorsOf(history, machine) : 1
   return timeoutMs * backOff - countedMs(situation, machine)
@@ -205,17 +204,19 @@ function limitOf(situation: Situation, role: Role): number {
  * replacement is healthy, even if the replacement does not exist yet.
  */
 function beyondLimit(situation: Situation, role: Role): string[] {
-  const { history } = situation
+  const { history, clocks } = situation
   const rank = (machine: MachineObservation): number => {
     const step = history.machines[machine.id]
     if (step !== undefined) return step === 'replacing' ? -1 : 0
-    const isJoining = role === 'master' && machine.node === 'missing'
+    const isJoining = role === 'master' && !hasJoined(machine)
     return isJoining || predecessorsOf(history, machine) > 0 ? 1 : 2
   }
   const hasPlace = (machine: MachineObservation): boolean => {
     // It may look healthy until the cloud terminates it.
     if (role === 'master' && history.machines[machine.id] === 'replacing') return true
-    if (!isBroken(machine) || whyNever(situation, machine) !== undefined) return false
+    // A joining master's Node is Ready before its agent reports any component as unhealthy.
+    const mayBeBroken = !hasJoined(machine) && (clocks.get(machine.id)?.healthyMs ?? 0) < recoveredMs
+    if (!(isBroken(machine) || mayBeBroken) || whyNever(situation, machine) !== undefined) return false
     // A master that is needed for quorum must not block the repair that it is waiting for.
     if (role === 'master' && whyNoQuorum(situation, machine) !== undefined) return false
     return rank(machine) < 2 || whyNotNow(situation, machine) === undefined

@@ -17,6 +17,9 @@ export interface MachineObservation extends Pick<Machine, 'id' | 'group' | 'role
 export const isNodeDown = ({ node }: MachineObservation): boolean =>
   node === 'missing' || node === 'not-ready'
 
+export const hasJoined = ({ node, isJoining }: MachineObservation): boolean =>
+  node !== 'missing' && !isJoining
+
 /** What is wrong with a machine; undefined if it is healthy. */
 export function problemOf({ state, node, failing }: MachineObservation): string | undefined {
   if (state !== 'running') return `it is ${state}`

@@ -86,7 +86,7 @@ export function play(lines: readonly string[]): string[] {
     else if (what === 'holds') holds.set(machine.id, JSON.parse(rest))
     else if (what === 'dies') machines = machines.filter((one) => one !== machine)
     else if (what === 'starting') machine.state = what
-    else if (what === 'joining') machine.isJoining = true
+    else if (what === 'joining' || what === 'joined') machine.isJoining = what === 'joining'
     else if (what === 'ready') Object.assign(machine, { node: what, failing: [], state: 'running' })
     else if (what === 'missing' || what === 'not-ready' || what === 'lacks-network') machine.node = what
     else throw new Error(`unknown change: ${what}`)
