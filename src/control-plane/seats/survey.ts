@@ -90,11 +90,10 @@ async function observeSeats(
 ): Promise<ObservedSeats> {
   const { machines } = await context.inventory()
   const masters = machines.filter(({ role, state }) => role === 'master' && state === 'running')
-  // Without quorum, each etcd cluster takes a whole timeout to observe. The context keeps the results.
-  const [found] = await Promise.all([
-    Promise.all(masters.map((machine) => copiesOn(cloud, machine))),
-    Promise.allSettled(ETCD_NAMES.map((etcd) => context.etcd(etcd))),
-  ])
+  const found = await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))
+  // Quorum may return while the copies are read, so it is observed after them. Without it, each etcd cluster takes a
+  // whole timeout. The context keeps the results.
+  await Promise.allSettled(ETCD_NAMES.map((etcd) => context.etcd(etcd)))
   const seats = await readSeatRecords(store, cluster)
   const uuid = (await context.genesis('main'))?.uuid
   const backups = uuid === undefined ? [] : await backupsOf(uuid)
