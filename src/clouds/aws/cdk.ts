@@ -46,7 +46,7 @@ export interface HoldfastClusterProps {
   /** Zones, such as `eu-central-1a`. Machines are spread over them. Once deployed, the first one must stay first. */
   readonly zones: readonly string[]
   /**
-   * Number of masters: 1, 3 or 5.
+   * Number of masters: 1, 3, 5 or 7.
    * @default - one in each zone if there are 1, 3 or 5 zones, otherwise 3
    */
   readonly masters?: number

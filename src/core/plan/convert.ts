@@ -241,7 +241,10 @@ export function conversionProblems(
     problems.push(error('a master is listed twice', 'List each master once.'))
   if (wanted.length % 2 === 0)
     problems.push(
-      error(`${wanted.length} masters are no safer than ${Math.max(1, wanted.length - 1)}`, 'Use 1, 3 or 5.'),
+      error(
+        `${wanted.length} masters are no safer than ${Math.max(1, wanted.length - 1)}`,
+        'Use an odd number.',
+      ),
     )
   for (const { name, unreachable, sshRemedy = 'Repair it.' } of nodes)
     if (unreachable && wanted.includes(name))
