@@ -16,6 +16,7 @@ const wasWeak = ({ timeline }) => timeline.samples.some(({ voters }) => voters?.
 const hasNewLeader = ({ timeline, leaderBefore }) =>
   timeline.samples.some(({ leader }) => leader && leader !== leaderBefore)
 const isGone = ({ timeline, machine }) => !timeline.samples.at(-1).machines.includes(machine)
+const agentLog = (id) => inside({ id }, 'journalctl --no-pager -q --since=-90s -u holdfast-agent')
 
 test.each([
   ['kill-master', [isGone, wasWeak]],
@@ -48,9 +49,10 @@ test('packet-loss slows requests down, and replaces no member', async () => {
 test('expired-certificate: the agent renews it before the fault ends', async () => {
   const { verdict, fault } = await drill('expired-certificate')
 
+  // The renewal can be faster than the client's next request to that master, so only the agent's log shows the hit.
+  expect(await agentLog(fault.machines[0])).toContain('CertificatesRenewed: renewed pki/apiserver.crt')
   const refused = verdict.failures.filter(({ reason }) => reason.includes('certificate has expired'))
-  expect(refused.length).toBeGreaterThan(0)
-  expect(Math.max(...refused.map(({ afterFaultMs }) => afterFaultMs))).toBeLessThan(fault.lastedMs - 5_000)
+  expect(refused.filter(({ afterFaultMs }) => afterFaultMs > fault.lastedMs - 5_000)).toEqual([])
 })
 
 test('store-down: agents miss the store, and clients notice nothing', async () => {
@@ -58,10 +60,7 @@ test('store-down: agents miss the store, and clients notice nothing', async () =
 
   expect(fault.machines).toHaveLength(3)
   expect(verdict.failures.filter(({ reason }) => !reason.startsWith('no response'))).toEqual([])
-  for (const id of fault.machines)
-    expect(await inside({ id }, 'journalctl --no-pager -q --since=-90s -u holdfast-agent')).toContain(
-      'cloud.sock',
-    )
+  for (const id of fault.machines) expect(await agentLog(id)).toContain('cloud.sock')
 })
 
 test('random faults follow each other', async () => {
