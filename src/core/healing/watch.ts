@@ -31,7 +31,7 @@ export const noticeMs = 15_000
 /** The time that a member gets after a pause, because the operator may have only just started it. */
 const graceMs = 60_000
 
-const noClock: Clock = { brokenMs: 0, countedMs: 0, healthyMs: 0, stage: '' }
+const noClock: Clock = { brokenMs: 0, countedMs: 0, healthyMs: 0, stage: '', stageMs: 0 }
 
 export const clockOf = ({ clocks }: PoolWatch, { name }: PoolHost): Clock => clocks.get(name) ?? noClock
 

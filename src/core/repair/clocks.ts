@@ -13,6 +13,8 @@ export interface Clock {
   healthyMs: number
   /** `countedMs` is reset when this changes. */
   stage: string
+  /** In this stage for this long, healthy or not. */
+  stageMs: number
 }
 
 export type Clocks = ReadonlyMap<string, Clock>
@@ -46,16 +48,17 @@ export function advanceClock(
   stage: string,
   elapsedMs: number,
 ): Clock {
-  if (!clock) return { brokenMs: 0, countedMs: 0, healthyMs: 0, stage }
+  if (!clock) return { brokenMs: 0, countedMs: 0, healthyMs: 0, stage, stageMs: 0 }
   const countedMs = clock.stage === stage ? clock.countedMs : 0
+  const stageMs = clock.stage === stage ? clock.stageMs + elapsedMs : 0
   if (!broken) {
     const healthyMs = clock.healthyMs + elapsedMs
     const kept = healthyMs < recoveredMs ? { brokenMs: clock.brokenMs, countedMs } : undefined
-    return { brokenMs: 0, countedMs: 0, ...kept, healthyMs, stage }
+    return { brokenMs: 0, countedMs: 0, ...kept, healthyMs, stage, stageMs }
   }
   // Skip the first interval: it may have failed only at the end of it.
   const addedMs = clock.healthyMs === 0 && clock.stage === stage ? elapsedMs : 0
-  return { brokenMs: clock.brokenMs + addedMs, countedMs: countedMs + addedMs, healthyMs: 0, stage }
+  return { brokenMs: clock.brokenMs + addedMs, countedMs: countedMs + addedMs, healthyMs: 0, stage, stageMs }
 }
 
 /** Restarts the countdown for these machines. */

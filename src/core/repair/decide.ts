@@ -97,10 +97,19 @@ function nextRepair({ history }: Situation, { id }: MachineObservation): Repair 
 const countedMs = ({ clocks }: Situation, { id }: MachineObservation): number =>
   clocks.get(id)?.countedMs ?? 0
 
+const isNewOrRestarted = ({ history }: Situation, machine: MachineObservation): boolean =>
+  !hasJoined(machine) || history.machines[machine.id] !== undefined
+
+/** A master's Node is Ready before its agent reports any component, so looking healthy proves little at first. */
+function mayBeBooting(situation: Situation, machine: MachineObservation): boolean {
+  const { stageMs = 0, healthyMs = 0 } = situation.clocks.get(machine.id) ?? {}
+  return isNewOrRestarted(situation, machine) && stageMs < situation.bootMs && healthyMs < recoveredMs
+}
+
 function remainingMs(situation: Situation, machine: MachineObservation): number {
   const { groups, history, bootMs } = situation
-  const mayBeBooting = !hasJoined(machine) || history.machines[machine.id] !== undefined
-  const timeoutMs = Math.max(repairAfterMs(groups.get(machine.group) ?? {}), mayBeBooting ? bootMs : 0)
+  const graceMs = isNewOrRestarted(situation, machine) ? bootMs : 0
+  const timeoutMs = Math.max(repairAfterMs(groups.get(machine.group) ?? {}), graceMs)
   const backOff = nextRepair(situation, machine) === 'replace' ? 2 ** predecessorsOf(history, machine) : 1
   return timeoutMs * backOff - countedMs(situation, machine)
 }
@@ -204,19 +213,18 @@ function limitOf(situation: Situation, role: Role): number {
  * replacement is healthy, even if the replacement does not exist yet.
  */
 function beyondLimit(situation: Situation, role: Role): string[] {
-  const { history, clocks } = situation
+  const { history, obstacles } = situation
   const rank = (machine: MachineObservation): number => {
     const step = history.machines[machine.id]
     if (step !== undefined) return step === 'replacing' ? -1 : 0
-    const isJoining = role === 'master' && !hasJoined(machine)
+    const isJoining = role === 'master' && !hasJoined(machine) && !obstacles.has(machine.id)
     return isJoining || predecessorsOf(history, machine) > 0 ? 1 : 2
   }
   const hasPlace = (machine: MachineObservation): boolean => {
     // It may look healthy until the cloud terminates it.
     if (role === 'master' && history.machines[machine.id] === 'replacing') return true
-    // A joining master's Node is Ready before its agent reports any component as unhealthy.
-    const mayBeBroken = !hasJoined(machine) && (clocks.get(machine.id)?.healthyMs ?? 0) < recoveredMs
-    if (!(isBroken(machine) || mayBeBroken) || whyNever(situation, machine) !== undefined) return false
+    const needsTime = isBroken(machine) || (role === 'master' && mayBeBooting(situation, machine))
+    if (!needsTime || whyNever(situation, machine) !== undefined) return false
     // A master that is needed for quorum must not block the repair that it is waiting for.
     if (role === 'master' && whyNoQuorum(situation, machine) !== undefined) return false
     return rank(machine) < 2 || whyNotNow(situation, machine) === undefined
