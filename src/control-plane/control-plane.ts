@@ -250,4 +250,6 @@ export interface RebuildContext {
   withSnapshot<T>(backup: Backup, use: (file: string) => Promise<T>): Promise<T>
   /** @throws HoldfastError if another operation has taken over */
   refuseLostLock(): Promise<void>
+  /** The operator chose to discard every write since a backup, even if the cluster has quorum. */
+  isRollback: boolean
 }

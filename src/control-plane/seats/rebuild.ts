@@ -5,6 +5,7 @@ import type { Cloud, OperatorContext } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { oldestFirst } from '../../core/plan/versions.ts'
 import type { SeatRecord, Stamp } from '../../core/quorum/records.ts'
+import { findNewerCopy } from '../../core/quorum/recovery.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { genesisFormat, seatFormat } from '../../state/store/etcd-records.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -24,6 +25,23 @@ export interface Seats {
 export type VolumeCopy = DataCopy & { machine: string; found: FoundCopy }
 
 const isOnVolume = (copy: DataCopy): copy is VolumeCopy => 'found' in copy
+
+export const isCopyOf = ({ found }: VolumeCopy, etcd: EtcdName, uuid: string): boolean =>
+  found.etcd === etcd && found.stamp.uuid === uuid
+
+export async function copiesOn(cloud: Cloud, machine: Machine): Promise<VolumeCopy[]> {
+  const { id } = machine
+  const copies = await runTask(cloud, machine, 'copies')
+  return copies.map((found) => ({
+    kind: found.current ? 'member' : 'set-aside',
+    where: id,
+    generation: found.stamp.generation,
+    attempt: found.stamp.attempt,
+    ...found.log,
+    machine: id,
+    found,
+  }))
+}
 
 /**
  * No agent runs until every reachable disk has the next generation or no data at all. Otherwise, members of the old
@@ -58,12 +76,36 @@ export async function nextGeneration(
       const seats = Object.fromEntries(stamps.map(({ etcd, seat }) => [etcd, seat]))
       const rebuilt = left.seats.filter(({ seat }) => stamps.some((stamp) => stamp.seat === seat))
       const isRebuilt = ({ id }: Machine): boolean => rebuilt.some(({ machine }) => machine === id)
-      for (const some of [masters.filter((one) => !isRebuilt(one)), masters.filter(isRebuilt)])
+      for (const some of [masters.filter((one) => !isRebuilt(one)), masters.filter(isRebuilt)]) {
+        // The first check changes nothing. The second is final, because too few old members still run for a quorum.
+        if (!dependencies.isRollback) await refuseNewerCopy(left, etcds)
         await Promise.all(some.map((one) => runTask(cloud, one, 'advance', { ...generations, seats })))
+      }
     })
     for (const stamp of stamps) await recordGeneration(context, cluster, stamp)
   } finally {
     await step('resume', 'Resume the agents', () => resumeAgents(left))
+  }
+}
+
+/** @throws HoldfastError `quorum-exists` if the old members have accepted writes that the new data lacks */
+async function refuseNewerCopy(
+  { cluster, cloud, masters }: Seats,
+  etcds: readonly LostEtcd[],
+): Promise<void> {
+  const found = (await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))).flat()
+  for (const { etcd, genesis, copies, decision } of etcds) {
+    if (decision.do !== 'rebuild') continue
+    const now = found.filter((copy) => isCopyOf(copy, etcd, genesis.uuid))
+    const newer = findNewerCopy(copies, decision.from, now)
+    if (!newer) continue
+    throw new HoldfastError(
+      'quorum-exists',
+      `The recovery was stopped: etcd ${etcd} on ${newer.where} has received new writes, so quorum may have returned`,
+      {
+        remedy: `No write was lost. Run \`holdfast recover ${cluster}\` to see if a recovery is still needed.`,
+      },
+    )
   }
 }
 

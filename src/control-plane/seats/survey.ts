@@ -3,7 +3,6 @@ import { messageOf } from '../../base/errors.ts'
 import { type Progress, warn } from '../../base/events.ts'
 import { isTooNew } from '../../base/format.ts'
 import { until } from '../../base/until.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { olderThan } from '../../core/plan/versions.ts'
 import type { Genesis } from '../../core/quorum/records.ts'
@@ -23,8 +22,8 @@ import {
   type SurveyRequest,
 } from '../control-plane.ts'
 import { openCheckContext, type SeatCluster } from './checks/checks.ts'
-import { isAgentTooOld, runTask } from './machine-task.ts'
-import { nextGeneration, resumeAgents, type Seats, type VolumeCopy } from './rebuild.ts'
+import { isAgentTooOld } from './machine-task.ts'
+import { copiesOn, isCopyOf, nextGeneration, resumeAgents, type Seats } from './rebuild.ts'
 
 const pollIntervalMs = 1_000
 
@@ -106,7 +105,7 @@ async function observeSeats(
     const answers = (id: string): boolean => statuses.some(({ status }) => status?.memberId === id)
     const recorded = seats.filter((seat) => seat.members[etcd].state !== 'unused').length
     const copies = rankCopies<DataCopy>([
-      ...found.flat().filter((copy) => copy.found.etcd === etcd && copy.found.stamp.uuid === genesis.uuid),
+      ...found.flat().filter((copy) => isCopyOf(copy, etcd, genesis.uuid)),
       ...backups
         .filter((backup) => backup.etcd === etcd && !isFromClone(backup, genesis, chosen))
         .map(copyOfBackup),
@@ -131,20 +130,6 @@ const isFromClone = (
   genesis: Genesis,
   chosen: string | undefined,
 ): boolean => copiedTo !== undefined && generation > genesis.generation && id !== chosen
-
-async function copiesOn(cloud: Cloud, machine: Machine): Promise<VolumeCopy[]> {
-  const { id } = machine
-  const copies = await runTask(cloud, machine, 'copies')
-  return copies.map((found) => ({
-    kind: found.current ? 'member' : 'set-aside',
-    where: id,
-    generation: found.stamp.generation,
-    attempt: found.stamp.attempt,
-    ...found.log,
-    machine: id,
-    found,
-  }))
-}
 
 /** What may still resolve itself; undefined if nothing will, or if no recovery is needed. */
 async function whyNotYet(

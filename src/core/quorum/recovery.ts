@@ -142,9 +142,29 @@ export const rankCopies = <C extends Copy>(copies: readonly C[]): C[] =>
   [...copies].sort(
     (one, other) =>
       Number(isUnrelated(one)) - Number(isUnrelated(other)) ||
-      other.generation - one.generation ||
-      other.attempt - one.attempt ||
-      other.term - one.term ||
-      other.index - one.index ||
+      compareLogs(other, one) ||
       preference[one.kind] - preference[other.kind],
   )
+
+/** Positive if `one` is more up to date. */
+const compareLogs = (one: Copy, other: Copy): number =>
+  one.generation - other.generation ||
+  one.attempt - other.attempt ||
+  one.term - other.term ||
+  one.index - other.index
+
+/**
+ * A copy with writes that a recovery would lose although its plan did not show them: the old members have regained
+ * quorum since the survey.
+ * @param from the source of the new data. If it is a member, it has been stopped and copied.
+ * @param now the copies on the masters
+ */
+export function findNewerCopy<C extends Copy>(
+  surveyed: readonly Copy[],
+  from: Copy,
+  now: readonly C[],
+): C | undefined {
+  const isSource = ({ kind, where }: Copy): boolean => kind === from.kind && where === from.where
+  const known = [...surveyed.filter(({ kind }) => kind !== 'backup'), ...now.filter(isSource)]
+  return rankCopies(now).find((copy) => known.every((old) => compareLogs(copy, old) > 0))
+}

@@ -113,16 +113,20 @@ export function refuseUnreachableMasters({ cluster, unreachableVoters }: DataSur
   )
 }
 
+interface ApplyOptions extends RebuildOptions {
+  /** No kubelet has registered yet. */
+  hasNewMachines?: boolean
+  /** See `RebuildContext`. */
+  isRollback?: boolean
+}
+
 /** Applies a survey's decisions. `recover`, `etcd restore` and `restore` all call this, and then `finishRestore`. */
 export async function rebuildEtcd(
   operation: Operation,
   cluster: Cluster,
   survey: DataSurvey,
   lock: HeldLock,
-  {
-    keyFile,
-    ...options
-  }: RebuildOptions & { /** No kubelet has registered yet. */ hasNewMachines?: boolean } = {},
+  { keyFile, isRollback = false, ...options }: ApplyOptions = {},
 ): Promise<Restored> {
   const access = { source: options.source ?? (await backupsOf(operation, cluster)), keyFile }
   refuseUnreachableMasters(survey)
@@ -144,6 +148,7 @@ export async function rebuildEtcd(
     await survey.rebuild(lost, {
       withSnapshot: (backup, use) => withPlainSnapshot(operation, cluster, backup, access, use),
       refuseLostLock: () => refuseLostLock(lock, cluster.name),
+      isRollback,
     })
   }
   if (!isCurrent && !options.hasNewMachines) await registerNodes(operation, cluster)

@@ -60,6 +60,7 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
       source,
       keyFile: lost.keyFile,
       hasNewMachines: !hasData,
+      isRollback: !isThere,
     })
     return opened
   })

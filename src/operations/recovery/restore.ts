@@ -127,7 +127,7 @@ export async function restoreBackup(
       const backups = await backupsOf(operation, cluster)
       const source = { ...backups, verify: async () => void (await findBackup(backups, cluster.name, id)) }
       const result = await journalled(store, cluster.name, 'restore', () =>
-        rebuildEtcd(operation, cluster, plan.left, lock, { ...options, source }),
+        rebuildEtcd(operation, cluster, plan.left, lock, { ...options, source, isRollback: true }),
       )
       return { cluster, before: taken, restored: result }
     },

@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import {
   type Copy,
   decideRecovery,
+  findNewerCopy,
   nameOf,
   type Recovery,
   type RemainingEtcd,
@@ -73,3 +74,29 @@ function parseCase(text: string) {
   }
   return { title, left, chosen, expected: lines.at(-1) ?? '' }
 }
+
+describe('while a recovery runs', () => {
+  const copy = (where, term, index, kind = 'member') => ({
+    kind,
+    where,
+    generation: 1,
+    attempt: 1,
+    term,
+    index,
+  })
+  const [a, b, backup] = [copy('a', 2, 100), copy('b', 2, 90), copy('main-1', 3, 500, 'backup')]
+
+  test.each([
+    ['nothing changes', a, [a, b], undefined],
+    ['the operator chose an older copy', b, [a, b], undefined],
+    ['a member is moved aside', b, [{ ...a, kind: 'set-aside' }, b], undefined],
+    ['a follower catches up', a, [a, copy('b', 2, 100)], undefined],
+    ['the source has the new writes too', a, [copy('a', 3, 120), copy('b', 3, 120)], undefined],
+    ['the others elect a leader', a, [a, copy('b', 3, 91)], 'b'],
+    ['a frozen leader continues', a, [a, copy('b', 2, 101)], 'b'],
+    ['the others continue after the source has stopped', a, [copy('a', 3, 120), copy('b', 3, 121)], 'b'],
+    ['members that are older than the backup continue', backup, [copy('a', 2, 101), b], 'a'],
+  ])('%s', (_, from, now, newer) => {
+    expect(findNewerCopy([backup, a, b], from, now)?.where).toBe(newer)
+  })
+})
