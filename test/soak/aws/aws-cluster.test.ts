@@ -280,8 +280,11 @@ describe.skipIf(why)(
       expect(await cluster.holdfast('shell', cluster.worker().id, 'cat', '/etc/secret')).toContain(
         'rumpelstiltskin',
       )
-      expect((await nodes(cluster.client())).map(({ status }) => status.capacity.pods)).toEqual(
-        Array(4).fill('70'),
+      // The coordinating master deletes the last machine's Node once the cloud lists it as terminated.
+      await eventually('only new nodes', real ? 300_000 : 60_000, async () =>
+        expect((await nodes(cluster.client())).map(({ status }) => status.capacity.pods)).toEqual(
+          Array(4).fill('70'),
+        ),
       )
       expect(ids(aws.machines()).filter((id) => !before.includes(id))).toHaveLength(4)
       expect(cluster.worker().zone).toBe(zone)
