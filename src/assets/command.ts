@@ -73,7 +73,8 @@ export async function runCommand(
     : missing
       ? 'is not installed'
       : `failed (${result.exitCode ?? result.signal ?? result.startError?.message ?? 'too much output'})`
-  const message = `${program} ${args[0] ?? ''} ${ending}${written ? `: ${written}` : '.'}`
+  const subject = missing ? program : `${program} ${args[0] ?? ''}`
+  const message = `${subject} ${ending}${written ? `: ${written}` : '.'}`
   const remedy = remedyFor(message, options)
   throw new HoldfastError(missing ? 'asset-command-missing' : 'asset-command-failed', message, {
     cause: result,
