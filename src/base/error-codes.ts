@@ -120,6 +120,7 @@ export const errorCodes = {
     'quorum-exists': [badInput, '`recover` is not needed: etcd has quorum'],
     'masters-silent': [conflict, 'unreachable masters could keep running with the old data; see `--gone`'],
     'nothing-left': 'no etcd data or backup is left to recover from, or you must choose one with `--from`',
+    'recovery-outdated': 'a master or new writes appeared while `recover` ran; run it again',
     'member-not-rebuilt': 'a master cannot use its etcd volume',
     'etcd-copy-broken': 'a copy of the etcd data is unusable; try another one',
     'backup-not-taken': 'the backup failed; the message gives the reason',

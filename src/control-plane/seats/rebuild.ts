@@ -1,16 +1,15 @@
-import type { FoundCopy } from '../../agent/seats/tasks/recovery.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
 import type { Cloud, OperatorContext } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { oldestFirst } from '../../core/plan/versions.ts'
 import type { SeatRecord, Stamp } from '../../core/quorum/records.ts'
-import { findNewerCopy } from '../../core/quorum/recovery.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { genesisFormat, seatFormat } from '../../state/store/etcd-records.ts'
 import { keys } from '../../state/store/keys.ts'
 import { changeRecord } from '../../state/store/store.ts'
-import type { DataCopy, LostEtcd, RebuildContext } from '../control-plane.ts'
+import type { LostEtcd, RebuildContext } from '../control-plane.ts'
+import { isOnVolume, refuseOutdatedPlan, withCopiedSource } from './copies.ts'
 import { runTask } from './machine-task.ts'
 
 /** A cluster's running masters, and the records of their seats. */
@@ -19,28 +18,6 @@ export interface Seats {
   cloud: Cloud
   masters: Machine[]
   seats: SeatRecord[]
-}
-
-/** A copy on a master's volume. */
-export type VolumeCopy = DataCopy & { machine: string; found: FoundCopy }
-
-const isOnVolume = (copy: DataCopy): copy is VolumeCopy => 'found' in copy
-
-export const isCopyOf = ({ found }: VolumeCopy, etcd: EtcdName, uuid: string): boolean =>
-  found.etcd === etcd && found.stamp.uuid === uuid
-
-export async function copiesOn(cloud: Cloud, machine: Machine): Promise<VolumeCopy[]> {
-  const { id } = machine
-  const copies = await runTask(cloud, machine, 'copies')
-  return copies.map((found) => ({
-    kind: found.current ? 'member' : 'set-aside',
-    where: id,
-    generation: found.stamp.generation,
-    attempt: found.stamp.attempt,
-    ...found.log,
-    machine: id,
-    found,
-  }))
 }
 
 /**
@@ -63,10 +40,12 @@ export async function nextGeneration(
   )
   try {
     const stamps: Stamp[] = []
+    const prepared: LostEtcd[] = []
     for (const etcd of etcds) {
       const { from } = etcd.decision
       const title = `Prepare etcd ${etcd.etcd} from ${from.where}`
       stamps.push(await step(`prepare ${etcd.etcd}`, title, () => prepare(left, etcd, dependencies)))
+      if (etcd.decision.do === 'rebuild') prepared.push(await withCopiedSource(left, etcd))
     }
     await dependencies.refuseLostLock()
     await step('advance', 'Activate the new data', async () => {
@@ -77,35 +56,14 @@ export async function nextGeneration(
       const rebuilt = left.seats.filter(({ seat }) => stamps.some((stamp) => stamp.seat === seat))
       const isRebuilt = ({ id }: Machine): boolean => rebuilt.some(({ machine }) => machine === id)
       for (const some of [masters.filter((one) => !isRebuilt(one)), masters.filter(isRebuilt)]) {
-        // The first check changes nothing. The second is final, because too few old members still run for a quorum.
-        if (!dependencies.isRollback) await refuseNewerCopy(left, etcds)
+        // The first check spares a cluster that works again. The second reads the final logs of the other masters.
+        if (!dependencies.isRollback) await refuseOutdatedPlan(left, prepared)
         await Promise.all(some.map((one) => runTask(cloud, one, 'advance', { ...generations, seats })))
       }
     })
     for (const stamp of stamps) await recordGeneration(context, cluster, stamp)
   } finally {
     await step('resume', 'Resume the agents', () => resumeAgents(left))
-  }
-}
-
-/** @throws HoldfastError `quorum-exists` if the old members have accepted writes that the new data lacks */
-async function refuseNewerCopy(
-  { cluster, cloud, masters }: Seats,
-  etcds: readonly LostEtcd[],
-): Promise<void> {
-  const found = (await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))).flat()
-  for (const { etcd, genesis, copies, decision } of etcds) {
-    if (decision.do !== 'rebuild') continue
-    const now = found.filter((copy) => isCopyOf(copy, etcd, genesis.uuid))
-    const newer = findNewerCopy(copies, decision.from, now)
-    if (!newer) continue
-    throw new HoldfastError(
-      'quorum-exists',
-      `The recovery was stopped: etcd ${etcd} on ${newer.where} has received new writes, so quorum may have returned`,
-      {
-        remedy: `No write was lost. Run \`holdfast recover ${cluster}\` to see if a recovery is still needed.`,
-      },
-    )
   }
 }
 

@@ -22,8 +22,9 @@ import {
   type SurveyRequest,
 } from '../control-plane.ts'
 import { openCheckContext, type SeatCluster } from './checks/checks.ts'
+import { copiesOn, isCopyOf } from './copies.ts'
 import { isAgentTooOld } from './machine-task.ts'
-import { copiesOn, isCopyOf, nextGeneration, resumeAgents, type Seats } from './rebuild.ts'
+import { nextGeneration, resumeAgents, type Seats } from './rebuild.ts'
 
 const pollIntervalMs = 1_000
 

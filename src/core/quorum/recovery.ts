@@ -154,17 +154,12 @@ const compareLogs = (one: Copy, other: Copy): number =>
   one.index - other.index
 
 /**
- * A copy with writes that a recovery would lose although its plan did not show them: the old members have regained
- * quorum since the survey.
- * @param from the source of the new data. If it is a member, it has been stopped and copied.
+ * A copy with writes that a recovery would lose although its plan did not show them.
+ * @param known the copies in the plan, and the source as it was copied
  * @param now the copies on the masters
  */
-export function findNewerCopy<C extends Copy>(
-  surveyed: readonly Copy[],
-  from: Copy,
-  now: readonly C[],
-): C | undefined {
-  const isSource = ({ kind, where }: Copy): boolean => kind === from.kind && where === from.where
-  const known = [...surveyed.filter(({ kind }) => kind !== 'backup'), ...now.filter(isSource)]
-  return rankCopies(now).find((copy) => known.every((old) => compareLogs(copy, old) > 0))
+export function findNewerCopy<C extends Copy>(known: readonly Copy[], now: readonly C[]): C | undefined {
+  // Members that are older than a backup can regain quorum too.
+  const onMasters = known.filter(({ kind }) => kind !== 'backup')
+  return rankCopies(now).find((copy) => onMasters.every((old) => compareLogs(copy, old) > 0))
 }

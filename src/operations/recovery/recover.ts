@@ -12,7 +12,7 @@ import { forgetFailedAttempt, readUnfinished } from './unfinished.ts'
  * Recovers a cluster that lost etcd quorum, as the next generation, from the copy with the most data. It can
  * be killed at any moment and run again.
  * @param show is called before anything is changed.
- * @throws HoldfastError `quorum-exists`, `nothing-left`, `member-not-rebuilt`
+ * @throws HoldfastError `quorum-exists`, `nothing-left`, `member-not-rebuilt`, `recovery-outdated`
  */
 export async function recoverCluster(
   operation: Operation,

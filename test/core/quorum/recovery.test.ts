@@ -87,16 +87,14 @@ describe('while a recovery runs', () => {
   const [a, b, backup] = [copy('a', 2, 100), copy('b', 2, 90), copy('main-1', 3, 500, 'backup')]
 
   test.each([
-    ['nothing changes', a, [a, b], undefined],
-    ['the operator chose an older copy', b, [a, b], undefined],
-    ['a member is moved aside', b, [{ ...a, kind: 'set-aside' }, b], undefined],
-    ['a follower catches up', a, [a, copy('b', 2, 100)], undefined],
-    ['the source has the new writes too', a, [copy('a', 3, 120), copy('b', 3, 120)], undefined],
-    ['the others elect a leader', a, [a, copy('b', 3, 91)], 'b'],
-    ['a frozen leader continues', a, [a, copy('b', 2, 101)], 'b'],
-    ['the others continue after the source has stopped', a, [copy('a', 3, 120), copy('b', 3, 121)], 'b'],
-    ['members that are older than the backup continue', backup, [copy('a', 2, 101), b], 'a'],
-  ])('%s', (_, from, now, newer) => {
-    expect(findNewerCopy([backup, a, b], from, now)?.where).toBe(newer)
+    ['nothing changes', [], [a, b], undefined],
+    ['a member is moved aside', [], [{ ...a, kind: 'set-aside' }, b], undefined],
+    ['a follower catches up', [], [a, copy('b', 2, 100)], undefined],
+    ['the source had the new writes when it was copied', [copy('a', 3, 120)], [copy('b', 3, 120)], undefined],
+    ['the others elect a leader', [], [a, copy('b', 3, 91)], 'b'],
+    ['a frozen leader continues, although the backup is newer', [], [a, copy('b', 2, 101)], 'b'],
+    ['the source continues after it was copied', [copy('a', 3, 120)], [copy('a', 3, 121), b], 'a'],
+  ])('%s', (_, copied, now, newer) => {
+    expect(findNewerCopy([backup, a, b, ...copied], now)?.where).toBe(newer)
   })
 })

@@ -1,0 +1,70 @@
+import type { FoundCopy } from '../../agent/seats/tasks/recovery.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
+import { findNewerCopy } from '../../core/quorum/recovery.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import type { DataCopy, LostEtcd } from '../control-plane.ts'
+import { runTask } from './machine-task.ts'
+
+/** The masters whose copies a plan is based on. */
+interface Surveyed {
+  cluster: string
+  cloud: Cloud
+  masters: readonly Machine[]
+}
+
+/** A copy on a master's volume. */
+export type VolumeCopy = DataCopy & { machine: string; found: FoundCopy }
+
+export const isOnVolume = (copy: DataCopy): copy is VolumeCopy => 'found' in copy
+
+export const isCopyOf = ({ found }: VolumeCopy, etcd: EtcdName, uuid: string): boolean =>
+  found.etcd === etcd && found.stamp.uuid === uuid
+
+export async function copiesOn(cloud: Cloud, machine: Machine): Promise<VolumeCopy[]> {
+  const { id } = machine
+  const copies = await runTask(cloud, machine, 'copies')
+  return copies.map((found) => ({
+    kind: found.current ? 'member' : 'set-aside',
+    where: id,
+    generation: found.stamp.generation,
+    attempt: found.stamp.attempt,
+    ...found.log,
+    machine: id,
+    found,
+  }))
+}
+
+/** Adds a source member as it was stopped and copied, which may be later than the survey. Call it right after that. */
+export async function withCopiedSource({ cloud, masters }: Surveyed, lost: LostEtcd): Promise<LostEtcd> {
+  const { etcd, genesis, copies, decision } = lost
+  const source = masters.find(({ id }) => id === decision.from.where)
+  if (!source || decision.from.kind !== 'member') return lost
+  const found = (await copiesOn(cloud, source)).filter((copy) => isCopyOf(copy, etcd, genesis.uuid))
+  return { ...lost, copies: [...copies, ...found] }
+}
+
+/** @throws HoldfastError `recovery-outdated` if the old members may have accepted writes that the new data lacks */
+export async function refuseOutdatedPlan(
+  { cluster, cloud, masters }: Surveyed,
+  etcds: readonly LostEtcd[],
+): Promise<void> {
+  if (etcds.length === 0) return
+  const outdated = (why: string): HoldfastError =>
+    new HoldfastError('recovery-outdated', `The recovery of ${cluster} was stopped, because ${why}`, {
+      remedy: `No data was deleted. Run \`holdfast recover ${cluster} --yes\` without --from: it uses the newest data, or reports that etcd has quorum.`,
+    })
+  // Its agent is not paused, and it may have brought its data with it.
+  const started = (await cloud.observe(cluster)).machines.find(
+    ({ id, role, state }) =>
+      role === 'master' && state === 'running' && !masters.some((one) => one.id === id),
+  )
+  if (started) throw outdated(`master ${started.id} has started in the meantime`)
+  const found = (await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))).flat()
+  for (const { etcd, genesis, copies } of etcds) {
+    const now = found.filter((copy) => isCopyOf(copy, etcd, genesis.uuid))
+    const newer = findNewerCopy(copies, now)
+    if (newer) throw outdated(`etcd ${etcd} on ${newer.where} has writes that the new data lacks`)
+  }
+}
