@@ -56,6 +56,10 @@ export interface PlanRequest {
   replace?: Replacements
   /** On existing hosts: how many workers are upgraded in parallel. Default: 1. */
   maxUnavailable?: MaxUnavailable
+  /** On existing hosts: whether the plan keeps the roles that a failover has assigned. Default: `current`. */
+  roles?: 'current' | 'declared'
+  /** On existing hosts: also evicts a CoreDNS pod if all are on one node. */
+  spreadsDns?: boolean
   /** Skips the health checks. Their results can change the steps, but never cause an error. */
   errorsOnly?: boolean
   /** Skips the preflight checks, which open ports on hosts. */

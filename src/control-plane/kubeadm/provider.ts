@@ -35,8 +35,6 @@ export interface KubeadmProvider extends ControlPlaneProvider {
   access(cluster: ClusterSpec): Access
   /** For a command that runs its own steps. */
   stepContext(cluster: ClusterSpec): StepContext
-  /** For a command that chooses the masters and spares: its plans follow the declared roles, even after a failover. */
-  followDeclaredRoles(): void
 }
 
 /** Control planes whose manifests and keys kubeadm keeps on the masters. Hosts are changed in place, over SSH. */
@@ -49,7 +47,6 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
   const revisions = hostRevisions({ store, report, access })
   const locks = new Map<string, OperatorLock>()
   const accesses = new Map<string, Access>()
-  let keepsFailovers = true
 
   function access({ metadata, spec }: ClusterSpec, failsFast = false): Access {
     const options = cloud.ssh?.(metadata.name) ?? context
@@ -107,9 +104,6 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     },
     access,
     stepContext: contextOf,
-    followDeclaredRoles() {
-      keepsFailovers = false
-    },
     async open(declaration) {
       const { cluster } = declaration
       return kubeadmControlPlane({
@@ -127,7 +121,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     async plan(declaration, request) {
       const [inventory, { steps, problems }] = await Promise.all([
         cloud.observe(declaration.cluster.metadata.name, { needsWorkers: false }),
-        planKubeadm({ store, agents, access, keepsFailovers }, declaration, request),
+        planKubeadm({ store, agents, access }, declaration, request),
       ])
       const workers = (request.stored.cluster.spec.hosts ?? []).filter(({ role }) => role !== 'master').length
       return {

@@ -29,7 +29,14 @@ const planAttempts = 5
 export interface ApplyOptions
   extends Pick<
     PlanOptions,
-    'replace' | 'former' | 'drain' | 'maxUnavailable' | 'keepsDestination' | 'keepsCharts'
+    | 'replace'
+    | 'former'
+    | 'drain'
+    | 'maxUnavailable'
+    | 'roles'
+    | 'spreadsDns'
+    | 'keepsDestination'
+    | 'keepsCharts'
   > {
   /** Removes and upgrades charts even if that deletes data. */
   deletesData?: boolean

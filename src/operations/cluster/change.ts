@@ -27,12 +27,8 @@ export async function changeCluster(
   change: (declaration: Declaration) => Declaration,
   { apply, beforeChange, ...options }: ChangeOptions,
 ): Promise<Applied> {
-  const asked = {
-    change,
-    replace: options.replace,
-    maxUnavailable: options.maxUnavailable,
-    keepsCharts: true,
-  }
+  const { replace, maxUnavailable, roles, spreadsDns } = options
+  const asked = { change, replace, maxUnavailable, roles, spreadsDns, keepsCharts: true }
   if (!apply) return planCluster(operation, cluster, asked)
   const former = await withOperationLock(operation, cluster, async () => {
     const plan = await planCluster(operation, cluster, { ...asked, errorsOnly: true })

@@ -27,7 +27,7 @@ import { validateCluster } from '../cluster/validate.ts'
 import { withOperationLock } from '../lock.ts'
 import { currentSpec, type Operation, openCluster } from '../operation.ts'
 import { runSteps } from '../run-steps.ts'
-import { amendSpec, followDeclaredRoles, readCurrentRoles } from './hosts.ts'
+import { amendSpec, readCurrentRoles, roleChange } from './hosts.ts'
 import { binWarnings, releaseObjects } from './release.ts'
 
 /** Changes the masters, spares or load balancer of a cluster on hosts, after recording how to undo that. */
@@ -41,9 +41,9 @@ export async function convertCluster(
   const write = (record: Conversion): Promise<unknown> =>
     store.put(keys.conversion(cluster), conversionFormat.write(record))
   const asPresent = await readCurrentRoles(operation, cluster)
-  if (choosesRoles) await followDeclaredRoles(operation, (await readDeclared(store, cluster)).declaration)
   const applied = await changeCluster(operation, cluster, (declaration) => change(asPresent(declaration)), {
     ...options,
+    ...(choosesRoles && roleChange),
     async beforeChange({ declared, steps }) {
       const { hosts = [], balancer } = asPresent(declared.declaration).cluster.spec
       // An unfinished conversion keeps its record, even if it continues with other masters.
@@ -96,11 +96,10 @@ export async function undoConversion(
         'List the previous masters in --masters. An earlier release kept the record only on the workstation that converted it.',
     })
   }
-  await followDeclaredRoles(operation, declaration)
   const change = (present: Declaration): Declaration => asBefore(present, record)
   const shown = record.original
     ? await undoFirst(operation, cluster, change, options)
-    : await changeCluster(operation, cluster, change, options)
+    : await changeCluster(operation, cluster, change, { ...options, ...roleChange })
   // The record stays while a host that was unreachable still has to be reverted.
   const isHost = (path: string): boolean =>
     !!declaration.cluster.spec.hosts?.some(({ name }) => name === path)

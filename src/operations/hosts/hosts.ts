@@ -16,7 +16,7 @@ import { declaredClusters, readDeclared } from '../../state/declared.ts'
 import { actOn } from '../cluster/act.ts'
 import { changeCluster } from '../cluster/change.ts'
 import { lossWarnings } from '../cluster/losses.ts'
-import type { Plan } from '../cluster/plan.ts'
+import type { Plan, PlanOptions } from '../cluster/plan.ts'
 import { writeDeclared } from '../cluster/replace.ts'
 import { withLockedCluster } from '../lock.ts'
 import { machineNotFound } from '../machines/machines.ts'
@@ -83,13 +83,12 @@ export async function removeHost(
   const isSpare = hosts.some((host) => host.name === name && host.role === 'spare')
   const roles = rolesWithout(hosts, name, masters, isSpare ? successor : undefined)
   const choosesRoles = masters !== undefined || isSpare
-  if (choosesRoles) await followDeclaredRoles(operation, stored)
   const change = (declaration: Declaration): Declaration =>
     withoutPower(choosesRoles ? withChosenRoles(declaration, roles) : declaration, name)
   // The agents must forget a spare and its BMC first, because the machine may be used for something else.
   const plan =
     choosesRoles || hosts.some((host) => host.name === name && host.power)
-      ? await changeCluster(operation, cluster, change, { apply, drain })
+      ? await changeCluster(operation, cluster, change, { apply, drain, ...(choosesRoles && roleChange) })
       : undefined
   const step: StepDescription & ChangeHosts = {
     action: 'remove-host',
@@ -212,9 +211,7 @@ export async function amendSpec(
 }
 
 /** For commands that choose masters or spares. All other commands keep the roles that a failover assigned. */
-export async function followDeclaredRoles(operation: Operation, { cluster }: Declaration): Promise<void> {
-  if (cluster.spec.hosts) (await operation.hostsProvider()).followDeclaredRoles()
-}
+export const roleChange: PlanOptions = { roles: 'declared', spreadsDns: true }
 
 /** @returns a function that updates a spec with the hosts' current roles, which failovers may have changed */
 export async function readCurrentRoles(

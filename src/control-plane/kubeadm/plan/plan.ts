@@ -8,6 +8,7 @@ import { withHosts } from '../../../spec/change.ts'
 import { mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
 import type { ClusterSpec, Declaration } from '../../../spec/types.ts'
 import type { StateStore } from '../../../state/store/store.ts'
+import type { PlanRequest } from '../../control-plane.ts'
 import type { Agents } from '../connect/agents.ts'
 import { type DesiredAgentSettings, desiredAgentSettings } from '../host/agent-settings.ts'
 import type { Access } from '../observe/access.ts'
@@ -59,8 +60,6 @@ interface Planner {
   store: StateStore
   agents: Agents
   access(cluster: ClusterSpec): Access
-  /** Whether a spare that has replaced a master stays a master, whatever its declared role. */
-  keepsFailovers: boolean
 }
 
 /**
@@ -70,18 +69,19 @@ interface Planner {
 export async function planKubeadm(
   planner: Planner,
   declared: Declaration,
-  { stored, stepsOnly }: { stored: Declaration; stepsOnly?: boolean },
-  isQuick = planner.keepsFailovers,
+  request: PlanRequest,
+  isQuick = request.roles !== 'declared',
 ): Promise<{ steps: ConvertStep[]; problems: Problem[] }> {
-  const { store, agents, access, keepsFailovers } = planner
+  const { store, agents, access } = planner
+  const { stored, stepsOnly, roles = 'current', spreadsDns } = request
   const { kubernetesVersion: version, hosts = [] } = declared.cluster.spec
   const observation = await observeHosts(access(declared.cluster), hosts, { isQuick })
   const { observed } = observation
-  const replan = () => planKubeadm(planner, declared, { stored, stepsOnly }, false)
+  const replan = () => planKubeadm(planner, declared, request, false)
   // Examining the nodes for an upgrade is too slow to do twice.
   if (observed?.skipped?.size && planUpgrade(observed, version, []).length > 0) return replan()
   const declaration =
-    observed && keepsFailovers ? withHosts(declared, withCurrentRoles(hosts, observed.nodes)) : declared
+    observed && roles === 'current' ? withHosts(declared, withCurrentRoles(hosts, observed.nodes)) : declared
   const { cluster } = declaration
   const upgrade = observed
     ? await upgradePlan(access(cluster), observed, version)
@@ -95,7 +95,7 @@ export async function planKubeadm(
     readySpares: observed ? await currentSpares(access(cluster), cluster, observed) : [],
   })
   const dns =
-    observed && !keepsFailovers
+    observed && spreadsDns
       ? await access(cluster).readApi((api) => withDnsSpread(api, listed))
       : { steps: listed, problems: [] }
   const steps = dns.steps.map((step) => (hasFailedOver ? { ...step, masters } : step))
@@ -107,7 +107,7 @@ export async function planKubeadm(
     ...(observed && mayDowngrade ? versionProblems(version, [observed.version]) : []),
     ...upgrade.problems,
     ...dns.problems,
-    ...(observed && keepsFailovers ? failoverProblems(declared.cluster, cluster, observed) : []),
+    ...(observed && roles === 'current' ? failoverProblems(declared.cluster, cluster, observed) : []),
   ]
   return {
     steps,
