@@ -121,9 +121,9 @@ function freeName(base: string, groups: readonly InstanceGroupSpec[]): string {
 }
 
 export interface HostRoles {
-  /** Default: the current ones. */
+  /** Default: those in the spec. */
   masters?: readonly string[] | undefined
-  /** Default: the current ones. A spare that becomes a master swaps roles with an outgoing master. */
+  /** Default: those in the spec. A spare that becomes a master swaps roles with an outgoing master. */
   spares?: readonly string[] | undefined
 }
 
@@ -179,7 +179,10 @@ export function withChosenRoles(declaration: Declaration, roles: HostRoles): Dec
 }
 
 /** Keeps the references that a plan has read. */
-export const withHosts = ({ cluster, ...rest }: Declaration, hosts: HostSpec[]): Declaration => ({
+export const withHosts = <Host extends HostSpec>(
+  { cluster, ...rest }: Declaration,
+  hosts: Host[],
+): Declaration<Host> => ({
   ...rest,
   cluster: { ...cluster, spec: { ...cluster.spec, hosts } },
   groups: hostGroups(cluster.metadata.name, hosts),

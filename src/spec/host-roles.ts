@@ -1,9 +1,16 @@
 import { HoldfastError } from '../base/errors.ts'
-import type { ClusterSpec, HostSpec, Role } from './types.ts'
+import type { ClusterSpec, CurrentHost, Declaration, HostSpec, Role } from './types.ts'
 
-/** By declared role, which a failover does not update. */
+/** After a failover, declared roles give the right number of masters, but the wrong hosts. See `masterNames`. */
 export const mastersAmong = (hosts: readonly HostSpec[]): HostSpec[] =>
   hosts.filter(({ role }) => role === 'master')
+
+export const masterNames = (hosts: readonly CurrentHost[] = []): string[] =>
+  mastersAmong(hosts).map(({ name }) => name)
+
+/** For declared roles that no failover can have outdated, or that are meant to override one. */
+export const assumeCurrent = (declaration: Declaration): Declaration<CurrentHost> =>
+  declaration as Declaration<CurrentHost>
 
 /** The masters and the spares. The etcd member list determines which of them are currently masters. */
 export const poolAmong = (hosts: readonly HostSpec[]): HostSpec[] =>

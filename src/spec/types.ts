@@ -9,7 +9,7 @@ export type Role = 'master' | 'node'
 export type EtcdName = 'main' | 'events'
 export const ETCD_NAMES: readonly EtcdName[] = ['main', 'events']
 
-export interface ClusterSpec {
+export interface ClusterSpec<Host extends HostSpec = HostSpec> {
   apiVersion: typeof API_VERSION
   kind: 'Cluster'
   metadata: { name: string }
@@ -54,7 +54,7 @@ export interface ClusterSpec {
     recycleBin?: { enabled?: boolean; retention?: string }
     aws?: AwsSpec
     /** The machines of a cluster with `cloud: hosts`. Their roles replace instance groups. */
-    hosts?: HostSpec[]
+    hosts?: Host[]
     /** The Kubernetes API load balancer on existing hosts. Default: `per-node`. */
     balancer?: BalancerSpec
     /** How existing hosts heal. On other clouds, each instance group has such a field. */
@@ -105,7 +105,7 @@ export interface HostSpec {
   /** The name of its Kubernetes node. */
   name: string
   address: string
-  /** A spare is a worker that is prepared to replace a failed master. */
+  /** A spare is a worker that is prepared to replace a failed master. A failover does not update the declared role. */
   role: Role | 'spare'
   /** Default: as in ~/.ssh/config. Users other than root need sudo. */
   user?: string
@@ -117,6 +117,11 @@ export interface HostSpec {
   zone?: string
   power?: PowerSpec
 }
+
+declare const isCurrent: unique symbol
+
+/** A host whose role accounts for failovers. It comes from `withCurrentRoles` or `assumeCurrent`. */
+export type CurrentHost = HostSpec & { readonly [isCurrent]: true }
 
 /** Fencing: how a host is powered off and on. */
 export interface PowerSpec {
@@ -250,8 +255,8 @@ export interface InstanceGroupSpec {
 }
 
 /** Everything that is declared about one cluster. */
-export interface Declaration {
-  cluster: ClusterSpec
+export interface Declaration<Host extends HostSpec = HostSpec> {
+  cluster: ClusterSpec<Host>
   groups: InstanceGroupSpec[]
   /** A version number for each reference's contents, by `referenceKey`. Stored alongside the documents. */
   inputVersions?: Record<string, number>

@@ -6,7 +6,13 @@ import type { Machine } from '../../core/inventory.ts'
 import type { HostNode } from '../../core/plan/host-node.ts'
 import { mastersAmong, roleOf } from '../../spec/host-roles.ts'
 import { hostGroups } from '../../spec/master-groups.ts'
-import { type ClusterSpec, type Declaration, type HostSpec, hostsZone } from '../../spec/types.ts'
+import {
+  type ClusterSpec,
+  type CurrentHost,
+  type Declaration,
+  type HostSpec,
+  hostsZone,
+} from '../../spec/types.ts'
 import { declaredClusters, tryReadDeclared } from '../../state/declared.ts'
 import type { OpenCloud } from '../cloud.ts'
 import { connectTo, type SshOptions, unreachableHostCache } from '../ssh.ts'
@@ -102,7 +108,7 @@ async function probeHost(host: HostSpec, options: SshOptions): Promise<HostProbe
 }
 
 function machineOf(
-  host: HostSpec,
+  host: CurrentHost,
   { bootedMs = 0, advertised, unreachable }: Partial<HostProbe> = {},
 ): Machine {
   const role = roleOf(host)

@@ -9,6 +9,7 @@ import { withParallelUpgrades, workerBatchSize } from '../../core/plan/max-unava
 import { componentNames } from '../../core/quorum/components.ts'
 import { withHostRoles } from '../../spec/change.ts'
 import { healingOf } from '../../spec/healing.ts'
+import { mastersAmong } from '../../spec/host-roles.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 import { tryReadDeclared } from '../../state/declared.ts'
 import type { ControlPlaneProvider } from '../control-plane.ts'
@@ -19,7 +20,7 @@ import { backupsOfHosts } from './etcd/backups.ts'
 import { refuseExternalEtcd } from './host/external-etcd.ts'
 import { type Access, openAccess } from './observe/access.ts'
 import { fetchEvents, fetchRepairs } from './observe/events.ts'
-import { masterNames, planKubeadm } from './plan/plan.ts'
+import { planKubeadm } from './plan/plan.ts'
 import { type HostRevisions, hostRevisions } from './revisions/revisions.ts'
 import { surveySpec } from './revisions/sync.ts'
 import { changeHosts } from './steps/change-hosts.ts'
@@ -79,7 +80,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     ...access(cluster),
     ...software,
     cluster,
-    wanted: masterNames(cluster),
+    wanted: mastersAmong(cluster.spec.hosts ?? []).map(({ name }) => name),
     agents: {
       ...agents,
       // A step can take minutes, so a command that was suspended in the middle of one stops at its next task.

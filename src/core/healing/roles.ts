@@ -1,4 +1,4 @@
-import type { HostSpec } from '../../spec/types.ts'
+import type { CurrentHost, HostSpec } from '../../spec/types.ts'
 import type { HostNode } from '../plan/host-node.ts'
 
 /**
@@ -8,7 +8,7 @@ import type { HostNode } from '../plan/host-node.ts'
 export function withCurrentRoles(
   hosts: readonly HostSpec[],
   nodes: readonly Pick<HostNode, 'name' | 'member' | 'unreachable'>[],
-): HostSpec[] {
+): CurrentHost[] {
   const rank = ({ name, role }: HostSpec): number => {
     const { member, unreachable } = nodes.find((node) => node.name === name) ?? {}
     const claim = member === 'voter' ? 0 : member ? 1 : unreachable ? 3 : 2
@@ -20,5 +20,5 @@ export function withCurrentRoles(
     .slice(0, hosts.filter(({ role }) => role === 'master').length)
   return hosts.map((host) =>
     host.role === 'node' ? host : { ...host, role: masters.includes(host) ? 'master' : 'spare' },
-  )
+  ) as CurrentHost[]
 }

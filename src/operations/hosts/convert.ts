@@ -14,8 +14,8 @@ import { nodesIn } from '../../core/plan/convert.ts'
 import { simulateQuorum } from '../../core/plan/quorum-line.ts'
 import { planUndo, undoProblems } from '../../core/plan/undo-conversion.ts'
 import { withHostRoles } from '../../spec/change.ts'
-import { hasSpares, mastersAmong } from '../../spec/host-roles.ts'
-import type { Declaration } from '../../spec/types.ts'
+import { assumeCurrent, hasSpares, masterNames } from '../../spec/host-roles.ts'
+import type { CurrentHost, Declaration } from '../../spec/types.ts'
 import { readDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { actOn } from '../cluster/act.ts'
@@ -34,7 +34,7 @@ import { binWarnings, releaseObjects } from './release.ts'
 export async function convertCluster(
   operation: Operation,
   cluster: string,
-  change: (declaration: Declaration) => Declaration,
+  change: (present: Declaration<CurrentHost>) => Declaration,
   { choosesRoles, ...options }: ChangeOptions & { choosesRoles: boolean },
 ): Promise<Applied> {
   const { store } = operation
@@ -52,12 +52,11 @@ export async function convertCluster(
         .access(declared.declaration.cluster)
         .observe()
         .catch(() => undefined)
-      const masters = mastersAmong(hosts).map(({ name }) => name)
       const spares = hasSpares(hosts)
         ? hosts.flatMap(({ name, role }) => (role === 'spare' ? name : []))
         : undefined
       await write({
-        masters,
+        masters: masterNames(hosts),
         spares,
         balancer,
         isFinished: false,
@@ -125,8 +124,8 @@ async function undoFirst(
   const plan = async (): Promise<ShownChange> => {
     const opened = await openCluster(operation, cluster)
     const { cloud, declaration } = opened
-    const wanted = change(declaration).cluster
-    const masters = mastersAmong(wanted.spec.hosts ?? []).map(({ name }) => name)
+    const wanted = assumeCurrent(change(declaration)).cluster
+    const masters = masterNames(wanted.spec.hosts)
     const access = kubeadm.access(wanted)
     const observed = await access.observe()
     const { nodes } = observed

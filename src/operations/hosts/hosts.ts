@@ -9,8 +9,8 @@ import { withCurrentRoles } from '../../core/healing/roles.ts'
 import { hasTraces } from '../../core/plan/host-node.ts'
 import type { ChangeHosts, DrainSettings, StepDescription } from '../../core/steps.ts'
 import { type HostRoles, withChosenRoles, withHosts, withoutHost, withoutPower } from '../../spec/change.ts'
-import { hasSpares, hostsOf, mastersAmong } from '../../spec/host-roles.ts'
-import type { ClusterSpec, Declaration, HostSpec } from '../../spec/types.ts'
+import { assumeCurrent, hasSpares, hostsOf, masterNames, mastersAmong } from '../../spec/host-roles.ts'
+import type { ClusterSpec, CurrentHost, Declaration, HostSpec } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
 import { declaredClusters, readDeclared } from '../../state/declared.ts'
 import { actOn } from '../cluster/act.ts'
@@ -111,9 +111,9 @@ export async function removeHost(
 
 /** @param newSpare replaces a spare that is removed */
 function rolesWithout(
-  hosts: readonly HostSpec[],
+  hosts: readonly CurrentHost[],
   leaving: string,
-  masters: readonly string[] = mastersAmong(hosts).map(({ name }) => name),
+  masters: readonly string[] = masterNames(hosts),
   newSpare?: string,
 ): HostRoles {
   const spares = hosts.filter(
@@ -169,11 +169,11 @@ const isStillMaster = async ({ observe }: Access, name: string): Promise<boolean
 async function mastersWithout(
   access: Access,
   cluster: string,
-  hosts: readonly HostSpec[],
+  hosts: readonly CurrentHost[],
   name: string,
   replacement: string | undefined,
 ): Promise<string[] | undefined> {
-  const masters = mastersAmong(hosts).map((host) => host.name)
+  const masters = masterNames(hosts)
   // An interrupted command has already declared the new masters, but may not have set them up.
   if (!masters.includes(name))
     return replacement !== undefined || (await isStillMaster(access, name)) ? masters : undefined
@@ -217,9 +217,9 @@ export const roleChange: PlanOptions = { roles: 'declared', spreadsDns: true }
 export async function readCurrentRoles(
   operation: Operation,
   name: string,
-): Promise<(declaration: Declaration) => Declaration> {
+): Promise<(declaration: Declaration) => Declaration<CurrentHost>> {
   const { cluster } = await currentSpec(operation, name)
-  if (!cluster.spec.hosts || !hasSpares(cluster.spec.hosts)) return (declaration) => declaration
+  if (!cluster.spec.hosts || !hasSpares(cluster.spec.hosts)) return assumeCurrent
   const kubeadm = await operation.hostsProvider()
   const { nodes = [] } = (await observeHosts(kubeadm.access(cluster), cluster.spec.hosts)).observed ?? {}
   return (declaration) =>

@@ -1,24 +1,22 @@
 import { certificateNames } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, planConversion } from '../../../core/plan/convert.ts'
 import { type HostNode, type HostsCluster, masterManifests, newNode } from '../../../core/plan/host-node.ts'
-import { hasSpares, mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
-import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
+import { hasSpares, masterNames, mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
+import type { ClusterSpec, CurrentHost, HostSpec } from '../../../spec/types.ts'
 import type { HostFacts } from '../host/facts.ts'
 import { endpointName } from '../observe/endpoint-choice.ts'
 
 /**
- * Plans the steps to reach the declared masters and nodes. A new cluster is bootstrapped with one master and grows like
+ * Plans the steps to reach these masters and nodes. A new cluster is bootstrapped with one master and grows like
  * any other, so the later steps are planned against the state that the bootstrap will leave. Pure.
  */
 export function planHosts(
-  { metadata, spec }: ClusterSpec,
+  { metadata, spec }: ClusterSpec<CurrentHost>,
   observed: HostsCluster | undefined,
   facts: ReadonlyMap<string, HostFacts>,
 ): ConvertStep[] {
   const hosts = spec.hosts ?? []
-  const masters = mastersAmong(hosts)
-  const wanted = masters.map(({ name }) => name)
-  const [first] = masters
+  const [first] = mastersAmong(hosts)
   if (!first) return []
   const present = observed?.nodes.map(({ name }) => name) ?? []
   const missing = hosts.filter(({ name }) => !present.includes(name))
@@ -49,7 +47,7 @@ export function planHosts(
   const nodes = [...later.nodes, ...joining.map((host) => newNode(host))].map(
     (node): HostNode => (pool.includes(node.name) ? { ...node, isInPool: true } : node),
   )
-  return [...steps, ...planConversion({ ...later, nodes }, wanted, spec.balancer)]
+  return [...steps, ...planConversion({ ...later, nodes }, masterNames(hosts), spec.balancer)]
 }
 
 /** The state after `found-cluster`. */

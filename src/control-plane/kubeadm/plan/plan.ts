@@ -5,8 +5,8 @@ import { planUncordonHosts } from '../../../core/plan/revert.ts'
 import { planUpgrade } from '../../../core/plan/upgrade-hosts.ts'
 import { versionProblems } from '../../../core/plan/versions.ts'
 import { withHosts } from '../../../spec/change.ts'
-import { mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
-import type { ClusterSpec, Declaration } from '../../../spec/types.ts'
+import { assumeCurrent, masterNames, mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
+import type { ClusterSpec, CurrentHost, Declaration } from '../../../spec/types.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import type { PlanRequest } from '../../control-plane.ts'
 import type { Agents } from '../connect/agents.ts'
@@ -30,7 +30,7 @@ interface PlanInput extends HostsObservation {
 }
 
 /** Every step from the observed hosts to the spec, in order. Pure. */
-export function listSteps(declaration: Declaration, input: PlanInput): ConvertStep[] {
+export function listSteps(declaration: Declaration<CurrentHost>, input: PlanInput): ConvertStep[] {
   const { cluster } = declaration
   const { observed, facts, upgrade, readySpares, agentSettings } = input
   const membership = planHosts(cluster, observed, facts)
@@ -81,13 +81,15 @@ export async function planKubeadm(
   // Examining the nodes for an upgrade is too slow to do twice.
   if (observed?.skipped?.size && planUpgrade(observed, version, []).length > 0) return replan()
   const declaration =
-    observed && roles === 'current' ? withHosts(declared, withCurrentRoles(hosts, observed.nodes)) : declared
+    observed && roles === 'current'
+      ? withHosts(declared, withCurrentRoles(hosts, observed.nodes))
+      : assumeCurrent(declared)
   const { cluster } = declaration
   const upgrade = observed
     ? await upgradePlan(access(cluster), observed, version)
     : { steps: [], problems: [] }
-  const masters = masterNames(cluster)
-  const hasFailedOver = masters.join() !== masterNames(declared.cluster).join()
+  const masters = masterNames(cluster.spec.hosts)
+  const hasFailedOver = mastersAmong(hosts).some(({ name }) => !masters.includes(name))
   const listed = listSteps(declaration, {
     ...observation,
     upgrade: upgrade.steps,
@@ -114,6 +116,3 @@ export async function planKubeadm(
     problems: await preflight(access(cluster), store, declaration, observation, { steps, problems }),
   }
 }
-
-export const masterNames = ({ spec }: ClusterSpec): string[] =>
-  mastersAmong(spec.hosts ?? []).map(({ name }) => name)

@@ -3,13 +3,13 @@ import { roleOf } from '../../../spec/host-roles.ts'
 import { groupOf } from '../../../spec/master-groups.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { changedSettings, fingerprintOf, kubeProxySettings } from '../../../spec/settings/of-group.ts'
-import type { Declaration, Role } from '../../../spec/types.ts'
+import type { CurrentHost, Declaration, Role } from '../../../spec/types.ts'
 import { editsFileOn, type HostFacts } from '../host/facts.ts'
 import { inheritedEditsFile } from '../host/paths.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { controlPlaneDigest, kubeProxyDigest } from '../observe/recorded-settings.ts'
 
-type Declared = Omit<Declaration, 'groups'>
+type Declared = Omit<Declaration<CurrentHost>, 'groups'>
 
 /**
  * Plans the steps that apply the declared settings: masters, kubeadm's configuration, workers, kube-proxy. They follow
@@ -36,12 +36,12 @@ export function planSettings(
     const count = early ? voters : votersAfter
     return hosts
       .filter((host) => roleOf(host) === role && isEarly(host.name) === early)
-      .flatMap(({ name, role: declaredRole }): ConvertStep[] => {
+      .flatMap(({ name, role: hostRole }): ConvertStep[] => {
         const own = facts.get(name)
         const fields = changedSettings(own?.fingerprint, wanted)
         const inherits = joining.includes(name)
           ? anyHasEdits || controlPlaneDigest(wanted) !== undefined
-          : declaredRole !== 'spare' && editsFileOn(own) === inheritedEditsFile
+          : hostRole !== 'spare' && editsFileOn(own) === inheritedEditsFile
         const reason =
           (fields.length > 0 && `changes ${andList(fields)}`) ||
           (own?.isConfiguring && 'a settings change is unfinished') ||

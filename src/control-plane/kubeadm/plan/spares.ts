@@ -3,8 +3,8 @@ import { certificateNames } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
 import { type HostNode, hasControlPlane, hostPortOf } from '../../../core/plan/host-node.ts'
 import type { Manifests } from '../../../kube/kubeadm/static-pod.ts'
-import { mastersAmong } from '../../../spec/host-roles.ts'
-import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
+import { masterNames } from '../../../spec/host-roles.ts'
+import type { ClusterSpec, CurrentHost, HostSpec } from '../../../spec/types.ts'
 import { clusterIn } from '../host/settings.ts'
 import { fingerprintsOf } from '../manifests/fingerprint.ts'
 import { kubeVipFor, obsoleteKubeVip } from '../manifests/kube-vip.ts'
@@ -28,7 +28,7 @@ function hasCurrentKubeVip(observed: ObservedCluster, node: HostNode): boolean {
 /** The spares whose keys, certificates, manifests and files match a current master's. Changes nothing. */
 export async function currentSpares(
   { hostOf }: Pick<Access, 'hostOf'>,
-  cluster: ClusterSpec,
+  cluster: ClusterSpec<CurrentHost>,
   observed: ObservedCluster,
 ): Promise<string[]> {
   const { nodes, facts } = observed
@@ -61,15 +61,13 @@ export async function currentSpares(
  */
 export function planSpares(
   steps: readonly ConvertStep[],
-  cluster: ClusterSpec,
+  cluster: ClusterSpec<CurrentHost>,
   observation: HostsObservation,
   current: readonly string[],
   votersAfter: number,
 ): ConvertStep[] {
   const changed = nodesIn(steps, 'configure-host', 'upgrade-node', 'certify-masters', 'retire-master')
-  const changesMasters = namesOf(mastersAmong(cluster.spec.hosts ?? [])).some((name) =>
-    changed.includes(name),
-  )
+  const changesMasters = masterNames(cluster.spec.hosts).some((name) => changed.includes(name))
   const outdated = reachableHosts(cluster, observation)
     // A key rotation updates its spares itself.
     .filter(({ name, role }) => role === 'spare' && !unfinishedRotation([observation.facts.get(name)]))
@@ -86,13 +84,10 @@ export function planSpares(
   return stepOn(outdated, 'spare', { action: 'prepare-spares', reason, votersAfter })
 }
 
-/**
- * Warns about a failover, and rejects a spec that omits a spare, such as a stale one on another workstation. Pure.
- * @param present the spec with the hosts' current roles
- */
+/** Warns about a failover, and rejects a spec that omits a spare, such as a stale one on another workstation. Pure. */
 export function failoverProblems(
   declared: ClusterSpec,
-  present: ClusterSpec,
+  present: ClusterSpec<CurrentHost>,
   { nodes, facts }: ObservedCluster,
 ): Problem[] {
   const { name } = declared.metadata

@@ -6,8 +6,8 @@ import { forwardingTo } from '../../../core/plan/convert.ts'
 import { type HostsCluster, hostPortOf } from '../../../core/plan/host-node.ts'
 import { balancerProblems as declarationProblems } from '../../../spec/balancer.ts'
 import { sharesNetwork } from '../../../spec/cidr.ts'
-import { mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
-import type { ClusterSpec } from '../../../spec/types.ts'
+import { masterNames, poolAmong } from '../../../spec/host-roles.ts'
+import type { ClusterSpec, CurrentHost } from '../../../spec/types.ts'
 import { balancerError } from '../checks/balancer.ts'
 import { gatewayUnit } from '../host/paths.ts'
 import type { Access } from '../observe/access.ts'
@@ -27,14 +27,14 @@ export const remedyFor = (
  */
 export async function balancerProblems(
   access: Access,
-  { metadata, spec }: ClusterSpec,
+  { metadata, spec }: ClusterSpec<CurrentHost>,
   observed: HostsCluster | undefined,
 ): Promise<Problem[]> {
   const { balancer, hosts = [] } = spec
   const address = balancer?.address
   // An invalid spec has already been reported.
   if (!balancer || !address || declarationProblems(spec).length > 0) return []
-  const wanted = mastersAmong(hosts).map(({ name }) => name)
+  const wanted = masterNames(hosts)
   const problem = (message: string, remedy: string): Problem =>
     error('cluster.spec.balancer.address', message, remedy)
   if (balancer.kind === 'vip') {

@@ -20,9 +20,9 @@ import {
 } from '../../../core/plan/host-node.ts'
 import { inKubernetes, normalizePath } from '../../../kube/kubeadm/paths.ts'
 import { isManifestCopy } from '../../../kube/kubeadm/static-pod.ts'
-import { mastersAmong } from '../../../spec/host-roles.ts'
+import { masterNames } from '../../../spec/host-roles.ts'
 import { andList } from '../../../spec/nearest.ts'
-import type { ClusterSpec } from '../../../spec/types.ts'
+import type { ClusterSpec, CurrentHost } from '../../../spec/types.ts'
 import { addressesOf, editsFileOn } from '../host/facts.ts'
 import { standbyFolder } from '../host/kube-vip.ts'
 import { manifestsFolder } from '../host/paths.ts'
@@ -83,11 +83,11 @@ export function scopeOf({ nodes }: Pick<ObservedCluster, 'nodes'>, steps: readon
 /** What blocks these steps in a running cluster, and everything that they would break. Changes nothing on hosts. */
 export async function refusals(
   access: Hosts,
-  { spec }: ClusterSpec,
+  { spec }: ClusterSpec<CurrentHost>,
   observed: ObservedCluster,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {
-  const wanted = mastersAmong(spec.hosts ?? []).map(({ name }) => name)
+  const wanted = masterNames(spec.hosts)
   // The remedies for other problems would break a Kubespray cluster.
   const unsupported =
     steps.length > 0 && !isManaged(observed.nodes) ? kubesprayProblems(observed, 'error') : []

@@ -7,7 +7,7 @@ import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
 import { cniConfigFile } from '../../../kube/network/cni.ts'
 import { mastersAmong } from '../../../spec/host-roles.ts'
 import { isPlugin } from '../../../spec/networking.ts'
-import type { ClusterSpec } from '../../../spec/types.ts'
+import type { ClusterSpec, CurrentHost } from '../../../spec/types.ts'
 import type { Access } from '../observe/access.ts'
 import { endpointName } from '../observe/endpoint-choice.ts'
 import { type HostsObservation, isBootstrapping, isForeign, observeHosts } from '../observe/hosts.ts'
@@ -19,7 +19,7 @@ import { prerequisiteProblems } from './prerequisites.ts'
 import { driverIn, driverOf, readRuntime, runtimeProblems } from './runtime.ts'
 import { examineHost, hostProblems, ownAddress } from './system.ts'
 
-/** Checks these hosts, and tests every connection that their declared roles need. Changes nothing. */
+/** Checks these hosts, and tests every connection that their roles in this spec need. Changes nothing. */
 async function examine(
   access: Access,
   { spec }: ClusterSpec,
@@ -111,7 +111,7 @@ async function installedProblems(
 /** Checks the hosts that a plan touches, and more closely those that it adds to the cluster or promotes to masters. */
 export async function newHostPreflight(
   access: Access,
-  cluster: ClusterSpec,
+  cluster: ClusterSpec<CurrentHost>,
   observation: HostsObservation,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {

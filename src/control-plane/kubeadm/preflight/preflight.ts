@@ -1,7 +1,7 @@
 import { blocker, type Problem } from '../../../base/errors.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
-import type { Declaration } from '../../../spec/types.ts'
+import type { CurrentHost, Declaration } from '../../../spec/types.ts'
 import { keys } from '../../../state/store/keys.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import { splitBrainProblems } from '../checks/split-brain.ts'
@@ -19,7 +19,7 @@ import { earlyKubeletProblems, unsupported } from './upgrade.ts'
 export async function preflight(
   access: Access,
   store: StateStore,
-  declaration: Declaration,
+  declaration: Declaration<CurrentHost>,
   observation: HostsObservation,
   { steps, problems }: { steps: readonly ConvertStep[]; problems: readonly Problem[] },
 ): Promise<Problem[]> {

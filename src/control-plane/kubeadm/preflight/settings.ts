@@ -13,7 +13,7 @@ import { groupOf } from '../../../spec/master-groups.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { settingsOfGroup } from '../../../spec/settings/of-group.ts'
 import type { GroupSettings } from '../../../spec/settings/types.ts'
-import type { ClusterSpec } from '../../../spec/types.ts'
+import type { ClusterSpec, CurrentHost } from '../../../spec/types.ts'
 import { readsRegistriesFolder, withRegistriesFolder } from '../host/applied-settings.ts'
 import { containerdConfigFile } from '../host/paths.ts'
 import { parsePrinted, printing } from '../host/read-files.ts'
@@ -34,7 +34,7 @@ text dump "$(containerd config dump 2>/dev/null | tables)"
 /** What keeps the declared settings from working on the hosts that these steps change. Changes nothing. */
 export async function settingsProblems(
   { hostOf }: Pick<Access, 'hostOf'>,
-  cluster: ClusterSpec,
+  cluster: ClusterSpec<CurrentHost>,
   { observed, facts }: HostsObservation,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {

@@ -15,7 +15,7 @@ import type { ObservedCluster } from '../observe/observe.ts'
 /** The context of the steps. Each step observes the cluster again and decides from its current state. */
 export interface StepContext extends Access, Software<Host> {
   cluster: ClusterSpec
-  /** The masters that the cluster will have. */
+  /** The masters that the cluster will have. Outside a plan they are the declared ones, even after a failover. */
   wanted: readonly string[]
   agents: Agents
   store: StateStore
