@@ -46,7 +46,7 @@ function reachProblems(name: string, member: FleetTraits, hub: FleetTraits): Pro
   const path = `member ${name}`
   if (member.isLocal && !hub.isLocal)
     return [error(path, 'it is local, so only a local hub can reach it', 'Specify another hub or member.')]
-  if (member.masters.length > 1 && !member.sharedAddress) {
+  if (member.declaredMasters.length > 1 && !member.sharedAddress) {
     const message = 'its masters share no endpoint, so the hub would mistake one failed master for an outage'
     return [error(path, message, 'Set its `spec.balancer` to the kind vip, nginx or external.')]
   }

@@ -14,8 +14,8 @@ export interface FleetTraits {
   hasEgress: boolean
   /** The kinds of fleet load balancer that can route to its Services. */
   doors: readonly FleetBalancerKind[]
-  /** Its masters, if they are existing hosts. */
-  masters: readonly HostSpec[]
+  /** Empty unless they are existing hosts. A spare may have replaced one. */
+  declaredMasters: readonly HostSpec[]
   /** The control plane endpoint of those masters, which survives the loss of one. */
   sharedAddress?: string
 }
@@ -25,7 +25,7 @@ export const externalTraits: FleetTraits = {
   isLocal: false,
   hasEgress: true,
   doors: ['loopback', 'address', 'dns'],
-  masters: [],
+  declaredMasters: [],
 }
 
 /** Pure. */
@@ -36,7 +36,7 @@ export function fleetTraits(spec: ClusterSpec['spec']): FleetTraits {
     isLocal,
     hasEgress: !isLocal || egress === 'nat',
     doors: spec.cloud === 'aws' ? ['dns'] : spec.cloud === 'hosts' ? ['loopback', 'address'] : ['loopback'],
-    masters: mastersAmong(hosts),
+    declaredMasters: mastersAmong(hosts),
     sharedAddress: sharedAddress(balancer, hosts),
   }
 }

@@ -59,7 +59,7 @@ const asRecorded = (some: readonly Visited[]): VipHost[] =>
   some.map(({ member, host, own, leftAt }) => ({ member, host, own, leftAt }))
 
 /**
- * Observes each member's first two masters, if they are in the VIP's subnet. An unreachable host keeps its record.
+ * Observes each member's first two declared masters, if they are in the VIP's subnet. An unreachable host keeps its record.
  * @param isQuick hosts that were removed while they were down are neither contacted nor forgotten
  */
 async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = false) {
@@ -69,7 +69,7 @@ async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = 
   const candidates = [0, 1]
     .flatMap((at) =>
       fleet.members.flatMap((member) =>
-        (traits.get(member)?.masters.slice(at, at + 1) ?? []).map((host) => ({ member, host })),
+        (traits.get(member)?.declaredMasters.slice(at, at + 1) ?? []).map((host) => ({ member, host })),
       ),
     )
     .slice(0, maxHosts)

@@ -8,6 +8,7 @@ import { assetContext } from '../../../assets/resolve.ts'
 import { InvalidInputError } from '../../../base/errors.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
 import { type Deployment, isReady, type Node } from '../../../kube/api/objects.ts'
+import { masterLabel } from '../../../kube/kubeadm/nodes.ts'
 import { loadImage } from '../../../operations/machines/load-image.ts'
 import { openCluster } from '../../../operations/operation.ts'
 import { keys } from '../../../state/store/keys.ts'
@@ -63,7 +64,7 @@ export async function programsOf(session: Session, fleet: Fleet): Promise<Progra
     cachedAgent(loopEntry, session.operation.home.cache),
   ])
   const loop = await readFile(path, 'utf8')
-  const masters = cluster.cloud.upload && { 'node-role.kubernetes.io/control-plane': '' }
+  const masters = cluster.cloud.upload && { [masterLabel]: '' }
   const nodeSelector = label ? { [marks.images]: label } : masters
   return { engineImage: imageOf(engine), nodeImage: imageOf(node), loop, nodeSelector }
 }
@@ -119,11 +120,10 @@ export async function forgetImages(session: Session, fleet: Fleet): Promise<void
 
 /** Masters on existing hosts that have joined the hub since the images were loaded, or were down then. */
 export async function nodesWithoutImages(session: Session, fleet: Fleet): Promise<string[]> {
-  const masters = session.traits.get(fleet.hub)?.masters.map(({ name }) => name) ?? []
-  if (masters.length === 0 || !session.reached.has(fleet.hub)) return []
+  if (!session.traits.get(fleet.hub)?.declaredMasters.length || !session.reached.has(fleet.hub)) return []
   const engine = await reach(session, fleet.hub).api.tryGet<Deployment>(`${hubPaths.deployments}/engine`)
   const wanted = engine?.spec?.template.spec?.nodeSelector?.[marks.images]
-  return (await readyNodes(session, fleet)).flatMap(({ metadata: { name = '', labels } = {} }) =>
-    wanted !== undefined && masters.includes(name) && labels?.[marks.images] !== wanted ? name : [],
+  return (await readyNodes(session, fleet)).flatMap(({ metadata: { name = '', labels = {} } = {} }) =>
+    wanted !== undefined && masterLabel in labels && labels[marks.images] !== wanted ? name : [],
   )
 }

@@ -59,7 +59,7 @@ async function ownConnection(
   const entry = await adminEntry(cluster)
   const { server, proxy } = entry
   const connection = { server, proxy, ...identityOf(entry) }
-  if (!traits || traits.masters.length === 0) return [connection, server]
+  if (!traits || traits.declaredMasters.length === 0) return [connection, server]
   const address =
     traits.sharedAddress ??
     (await cluster.cloud.observe(name)).machines.find(({ role }) => role === 'master')?.address
