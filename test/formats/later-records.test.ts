@@ -5,7 +5,7 @@ import { sampleRecords } from '../../scripts/fixture-records.ts'
 import { exportOf, type OldCommit } from '../../scripts/old-release.ts'
 import { readRepairs } from '../../src/agent/seats/repair/repair.ts'
 import { readFleetNetwork } from '../../src/clouds/local/records/fleets.ts'
-import { replicate } from '../../src/control-plane/kubeadm/agent/replication.ts'
+import { replicate } from '../../src/control-plane/kubeadm/agent/settings/replication.ts'
 import { readInstalled } from '../../src/control-plane/kubeadm/host/installed.ts'
 import {
   readSpecCache,

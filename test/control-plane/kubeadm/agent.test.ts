@@ -1,6 +1,10 @@
 import { expect, test } from 'vitest'
-import { afterProbe, limitsIn, needsRestart } from '../../../src/control-plane/kubeadm/agent/liveness.ts'
-import { isComponent } from '../../../src/control-plane/kubeadm/agent/static-pods.ts'
+import {
+  afterProbe,
+  limitsIn,
+  needsRestart,
+} from '../../../src/control-plane/kubeadm/agent/master/liveness.ts'
+import { isComponent } from '../../../src/control-plane/kubeadm/agent/master/static-pods.ts'
 import { settingsFor } from '../../../src/control-plane/kubeadm/host/agent-settings.ts'
 import { isSameSettings } from '../../../src/control-plane/kubeadm/host/settings.ts'
 import { declarationOf } from '../../../src/control-plane/kubeadm/observe/adoption.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ownSecondMs } from '../../../src/control-plane/kubeadm/agent/backup.ts'
+import { ownSecondMs } from '../../../src/control-plane/kubeadm/agent/backups/backup.ts'
 import { clusterWithDefaults } from '../../../src/spec/defaults.ts'
 import { writeCluster } from '../../../src/spec/write.ts'
 

@@ -46,7 +46,7 @@ test.runIf(isPossible)('kured may not reboot a master during a drill', async () 
     [joined],
     `import { execFileSync } from 'node:child_process'
 await writeDurably('${operatorLockFile}', '${drillHolder}someone')
-const ask = \`import { answerMayReboot } from ${source('control-plane/kubeadm/agent/reboot.ts')}
+const ask = \`import { answerMayReboot } from ${source('control-plane/kubeadm/agent/master/reboot.ts')}
 await answerMayReboot()\`
 try {
   execFileSync('flock', ['${operatorLockFile}', process.execPath, '--input-type=module', '--eval', ask])

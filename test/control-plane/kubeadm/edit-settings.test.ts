@@ -5,7 +5,7 @@ import {
   declaredPaths,
   isKubeletFile,
   isMounted,
-} from '../../../src/control-plane/kubeadm/agent/settings-draft.ts'
+} from '../../../src/control-plane/kubeadm/agent/settings/settings-draft.ts'
 import {
   kubeletFlagsDropIn,
   readsRegistriesFolder,

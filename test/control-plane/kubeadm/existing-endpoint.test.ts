@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { certificateUsers } from '../../../src/control-plane/kubeadm/agent/other-pods.ts'
+import { certificateUsers } from '../../../src/control-plane/kubeadm/agent/master/other-pods.ts'
 import { masterPortFor } from '../../../src/control-plane/kubeadm/balancer/gateway.ts'
 import { endpointGaps } from '../../../src/control-plane/kubeadm/checks/existing-endpoint.ts'
 import { kubeVipFor, obsoleteKubeVip } from '../../../src/control-plane/kubeadm/manifests/kube-vip.ts'

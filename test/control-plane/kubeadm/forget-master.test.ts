@@ -9,7 +9,7 @@ import { seenWith } from './seen.ts'
 /** Runs the task on a host with these files. Returns the files that contain `text`, before and afterwards. */
 async function forgetMasterWith(files: Record<string, string>, text: string): Promise<string[][]> {
   const program = `import { spawnSync } from 'node:child_process'
-import { forgetMaster } from ${source('control-plane/kubeadm/agent/master.ts')}
+import { forgetMaster } from ${source('control-plane/kubeadm/agent/master/master.ts')}
 import { writeDurably } from ${source('base/system/files.ts')}
 const search = ['-rlF', '-e', ${JSON.stringify(text)}, '/etc', '/var/lib']
 const find = () => spawnSync('grep', search, { encoding: 'utf8' }).stdout.split('\\n').filter(Boolean)

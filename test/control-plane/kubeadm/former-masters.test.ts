@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { readFileSync, truncateSync, writeFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
-import { findOldCopies } from '../../../src/control-plane/kubeadm/agent/recovery.ts'
+import { findOldCopies } from '../../../src/control-plane/kubeadm/agent/backups/recovery.ts'
 import { wipedNodes } from '../../../src/control-plane/kubeadm/etcd/rebuild.ts'
 import { surveyHosts } from '../../../src/control-plane/kubeadm/etcd/survey.ts'
 import { recoverySnapshot } from '../../../src/control-plane/kubeadm/host/paths.ts'
@@ -43,7 +43,7 @@ describe('on a host without etcd binaries or keys', () => {
 
   const snapshot = (folder: string, hasManifest: boolean) =>
     runOnEmptyHost(`import { readFileSync } from 'node:fs'
-import { snapshotData } from ${source('control-plane/kubeadm/agent/recovery.ts')}
+import { snapshotData } from ${source('control-plane/kubeadm/agent/backups/recovery.ts')}
 import { writeDurably } from ${source('base/system/files.ts')}
 if (${hasManifest}) await writeDurably('/etc/kubernetes/manifests/etcd.yaml', 'kind: Pod')
 const tail = () => readFileSync('${recoverySnapshot}').subarray(-32).toString('hex')

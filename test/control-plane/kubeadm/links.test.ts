@@ -1,6 +1,6 @@
 import { createSecureContext } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
-import { portHolder, testLink } from '../../../src/control-plane/kubeadm/agent/links.ts'
+import { portHolder, testLink } from '../../../src/control-plane/kubeadm/agent/healing/links.ts'
 import { freePort } from '../../e2e/support/etcd.ts'
 
 const host = '127.0.0.1'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { replacementNode } from '../../../src/control-plane/kubeadm/agent/own-node.ts'
+import { replacementNode } from '../../../src/control-plane/kubeadm/agent/node/own-node.ts'
 
 const allowed = {
   'example.com/rack': '7',

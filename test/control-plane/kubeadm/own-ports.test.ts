@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { reservationsOf } from '../../../src/control-plane/kubeadm/agent/own-ports.ts'
+import { reservationsOf } from '../../../src/control-plane/kubeadm/agent/node/own-ports.ts'
 
 const host = {
   address: '10.0.0.1',

@@ -1,6 +1,6 @@
 import { afterEach, expect, test, vi } from 'vitest'
 import { waiting } from '../../../src/agent/program.ts'
-import { configObserver } from '../../../src/control-plane/kubeadm/agent/node-report.ts'
+import { configObserver } from '../../../src/control-plane/kubeadm/agent/node/node-report.ts'
 import { checkHosts } from '../../../src/control-plane/kubeadm/checks/checks.ts'
 import { desiredAgentSettings, settingsFor } from '../../../src/control-plane/kubeadm/host/agent-settings.ts'
 import { type HostFacts, parseHostFacts } from '../../../src/control-plane/kubeadm/host/facts.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { dnsSpreader } from '../../../src/control-plane/kubeadm/agent/installed.ts'
+import { dnsSpreader } from '../../../src/control-plane/kubeadm/agent/master/installed.ts'
 
 const status = { conditions: [{ type: 'Ready', status: 'True' }] }
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { isComponent } from '../../../src/control-plane/kubeadm/agent/static-pods.ts'
+import { isComponent } from '../../../src/control-plane/kubeadm/agent/master/static-pods.ts'
 
 const pod = 'pod0123456789abcdef0123456789abcdef'
 const usersScope = `0::/user.slice/user-1000.slice/user@1000.service/app.slice/${pod}.scope`

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { HoldfastError } from '../../../src/base/errors.ts'
-import { generationIn } from '../../../src/control-plane/kubeadm/agent/recovery.ts'
+import { generationIn } from '../../../src/control-plane/kubeadm/agent/backups/recovery.ts'
 import { backupsOfHosts } from '../../../src/control-plane/kubeadm/etcd/backups.ts'
 import { type Copy, decideRecovery } from '../../../src/core/quorum/recovery.ts'
 import { scratch } from '../../assets/scratch.ts'

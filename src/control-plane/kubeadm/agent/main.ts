@@ -6,7 +6,7 @@ import { dispatchTask } from '../../../agent/tasks/protocol.ts'
 runProgram(async (name) => {
   if (name === undefined) return (await import('./resident.ts')).runResident()
   if (name === 'workloads') return (await import('./workloads.ts')).runHostWorkloads()
-  if (name === 'may-reboot') return (await import('./reboot.ts')).answerMayReboot()
+  if (name === 'may-reboot') return (await import('./master/reboot.ts')).answerMayReboot()
   const { tasks } = await import('./tasks.ts')
   const asked = { name, version: process.argv[3], input: (await text(process.stdin)) || 'null' }
   return printResponse(

@@ -1,19 +1,7 @@
 import { maxTaskMs } from '../../../agent/tasks/protocol.ts'
 import { smokeTestNode } from '../../../agent/tasks/smoke-test.ts'
 import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
-import { takeBackup } from './backup.ts'
-import { drainApiserver, endDrain } from './balancer.ts'
-import { certify, renewCertificates, restoreCertificate } from './certificates.ts'
-import { followMarks, movePods } from './components.ts'
-import { nameEndpoint, pointKubeconfigs } from './endpoint.ts'
-import { forbidBootstrap, guardEtcd, restoreEtcdManifest } from './etcd-guard.ts'
-import { readFiles, writeFiles } from './files.ts'
-import { freezePodNetwork } from './freeze-network.ts'
-import { printAddon, pullImages } from './kubeadm.ts'
-import { endApiserver, forgetMaster, prepareMaster, startMember, startPods } from './master.ts'
-import { removeReport } from './node-report.ts'
-import { restartCertificateUsers } from './other-pods.ts'
-import { rebootMaster } from './reboot.ts'
+import { takeBackup } from './backups/backup.ts'
 import {
   checkDiskSpace,
   discardData,
@@ -25,11 +13,23 @@ import {
   resumePods,
   snapshotData,
   stopControlPlane,
-} from './recovery.ts'
-import { workingComponents } from './restart.ts'
-import { beginRotation, endRotation, finishStage, renewNode, trustOnWorker } from './rotation.ts'
-import { applySettings, forgetSettings, rollBackSettings } from './settings.ts'
-import { joinEtcd, keepSpareManifests, standBy, startControlPlane } from './spare.ts'
+} from './backups/recovery.ts'
+import { readFiles, writeFiles } from './files.ts'
+import { joinEtcd, keepSpareManifests, standBy, startControlPlane } from './healing/spare.ts'
+import { certify, renewCertificates, restoreCertificate } from './keys/certificates.ts'
+import { beginRotation, endRotation, finishStage, renewNode, trustOnWorker } from './keys/rotation.ts'
+import { followMarks, movePods } from './master/components.ts'
+import { forbidBootstrap, guardEtcd, restoreEtcdManifest } from './master/etcd-guard.ts'
+import { printAddon, pullImages } from './master/kubeadm.ts'
+import { endApiserver, forgetMaster, prepareMaster, startMember, startPods } from './master/master.ts'
+import { restartCertificateUsers } from './master/other-pods.ts'
+import { rebootMaster } from './master/reboot.ts'
+import { workingComponents } from './master/restart.ts'
+import { drainApiserver, endDrain } from './node/balancer.ts'
+import { nameEndpoint, pointKubeconfigs } from './node/endpoint.ts'
+import { freezePodNetwork } from './node/freeze-network.ts'
+import { removeReport } from './node/node-report.ts'
+import { applySettings, forgetSettings, rollBackSettings } from './settings/settings.ts'
 
 /** The task of a killed command runs to completion, and the next command's task waits for it. */
 const exclusive =

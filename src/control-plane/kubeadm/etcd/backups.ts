@@ -21,7 +21,7 @@ import {
 } from '../../../state/backups/backup.ts'
 import { backupFolder } from '../../../state/backups/folder.ts'
 import { type BackupStore, refuseDamagedFile } from '../../../state/backups/store.ts'
-import type { BackupRequest } from '../agent/backup.ts'
+import type { BackupRequest } from '../agent/backups/backup.ts'
 import { backupsFolder, stateFolder } from '../host/paths.ts'
 import { parsePrinted, printing, readFiles } from '../host/read-files.ts'
 import type { StepContext } from '../steps/step-context.ts'

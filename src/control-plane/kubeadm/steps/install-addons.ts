@@ -10,7 +10,7 @@ import {
 import type { Host } from '../../../base/exec/host.ts'
 import { retry } from '../../../base/until.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
-import type { KubeadmInput } from '../agent/kubeadm.ts'
+import type { KubeadmInput } from '../agent/master/kubeadm.ts'
 import {
   installedFormat,
   installedName,

@@ -16,7 +16,7 @@ import {
   settingsRecordFormat,
   versionsOf,
 } from '../../../state/store/settings.ts'
-import type { SettingsRequest } from '../agent/settings-draft.ts'
+import type { SettingsRequest } from '../agent/settings/settings-draft.ts'
 import { editsFile } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 import { changeOf, editsFormat } from '../manifests/edit-manifest.ts'

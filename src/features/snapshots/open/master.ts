@@ -6,7 +6,7 @@ import { forwardPort, type ProgramFor, relayThrough } from '../../../base/exec/r
 import { fillsDisk } from '../../../base/system/files.ts'
 import { timeLimitMs } from '../../../base/time-limit.ts'
 import type { Cloud } from '../../../clouds/cloud.ts'
-import { isComponent } from '../../../control-plane/kubeadm/agent/static-pods.ts'
+import { isComponent } from '../../../control-plane/kubeadm/agent/master/static-pods.ts'
 import { stateFolder } from '../../../control-plane/kubeadm/host/paths.ts'
 import { idleMs, type Server, servers } from './folder.ts'
 import type { ScratchHost } from './scratch-host.ts'

@@ -1,4 +1,4 @@
-import { powerKeeper } from '../../../../src/control-plane/kubeadm/agent/fencing.ts'
+import { powerKeeper } from '../../../../src/control-plane/kubeadm/agent/fencing/fencing.ts'
 import { clusterWithDefaults } from '../../../../src/spec/defaults.ts'
 import { writeCluster } from '../../../../src/spec/write.ts'
 

@@ -1,6 +1,6 @@
-import { healer } from '../../../../src/control-plane/kubeadm/agent/healing.ts'
-import type { HealingHost } from '../../../../src/control-plane/kubeadm/agent/healing-host.ts'
-import type { PoolEtcd, Probe } from '../../../../src/control-plane/kubeadm/agent/pool.ts'
+import { healer } from '../../../../src/control-plane/kubeadm/agent/healing/healing.ts'
+import type { HealingHost } from '../../../../src/control-plane/kubeadm/agent/healing/healing-host.ts'
+import type { PoolEtcd, Probe } from '../../../../src/control-plane/kubeadm/agent/healing/pool.ts'
 import type { OwnStep } from '../../../../src/core/healing/own.ts'
 import { powerControl } from './power.ts'
 import {

@@ -9,7 +9,7 @@ export interface Mutant extends Focus {
 }
 
 const core = (name: string): string => `src/core/healing/${name}.ts`
-const agent = (name: string): string => `src/control-plane/kubeadm/agent/${name}.ts`
+const agent = (name: string): string => `src/control-plane/kubeadm/agent/healing/${name}.ts`
 const without = (file: string, from: string, to: string, verbs: string, story?: RegExp): Mutant => ({
   file,
   from,

@@ -1,5 +1,8 @@
 import { beforeEach, expect, test } from 'vitest'
-import { publishedRevisions, replicate } from '../../../../src/control-plane/kubeadm/agent/replication.ts'
+import {
+  publishedRevisions,
+  replicate,
+} from '../../../../src/control-plane/kubeadm/agent/settings/replication.ts'
 
 let etcd: Map<string, string>
 const client = {

@@ -11,7 +11,7 @@ const files = await newRotationFiles(keys, new Map(Object.entries(masterFiles)))
 const onSpare = (program: string) =>
   runOnEmptyHost(`import * as fs from 'node:fs'
 import { tasks } from ${source('control-plane/kubeadm/agent/tasks.ts')}
-import { ownPause } from ${source('control-plane/kubeadm/agent/own-state.ts')}
+import { ownPause } from ${source('control-plane/kubeadm/agent/master/own-state.ts')}
 import { writeDurably } from ${source('base/system/files.ts')}
 const [keys, files, paths] = ${JSON.stringify([keys, files, tokenKeyFiles])}
 await writeDurably(paths.public, 'old', 0o644)

@@ -1,0 +1,233 @@
+import { existsSync } from 'node:fs'
+import { readFile, stat, statfs } from 'node:fs/promises'
+import { networkInterfaces } from 'node:os'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { readEtcdClientPki } from '../../../../agent/etcd/client-pki.ts'
+import { readIfThere } from '../../../../agent/files.ts'
+import { notTaken, type ScheduledBackup, withSnapshot } from '../../../../agent/tasks/backup.ts'
+import { maxTaskMs } from '../../../../agent/tasks/protocol.ts'
+import { HoldfastError, messageOf } from '../../../../base/errors.ts'
+import { localHost } from '../../../../base/exec/local.ts'
+import { fillsDisk, freeBytes, makeFolder } from '../../../../base/system/files.ts'
+import { hostLockFile, withHostLock } from '../../../../base/system/host-lock.ts'
+import { generationOf } from '../../../../core/quorum/records.ts'
+import { recordBoundGroup } from '../../../../kube/api/administrators.ts'
+import { fromKubeconfig } from '../../../../kube/api/api.ts'
+import { etcdClient } from '../../../../kube/etcd/client.ts'
+import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
+import { flagIn, hostIn, versionIn } from '../../../../kube/kubeadm/static-pod.ts'
+import { poolAmong } from '../../../../spec/host-roles.ts'
+import type { ClusterSpec } from '../../../../spec/types.ts'
+import { type Backup, backupId, ignoreUnreadable } from '../../../../state/backups/backup.ts'
+import { destinationFormat, openDestination } from '../../../../state/backups/destination.ts'
+import { planEvictions, type Shortage } from '../../../../state/backups/evict.ts'
+import { backupsInFolder } from '../../../../state/backups/folder.ts'
+import { keepBackup } from '../../../../state/backups/keep.ts'
+import { mirrored } from '../../../../state/backups/mirrored.ts'
+import type { BackupStore } from '../../../../state/backups/store.ts'
+import { keys } from '../../../../state/store/keys.ts'
+import { openMemoryStore } from '../../../../state/store/memory.ts'
+import { inputsFormat } from '../../../../state/store/settings.ts'
+import type { StateStore } from '../../../../state/store/store.ts'
+import { passwordsIn } from '../../fencing/controls.ts'
+import { certificateIn, namesIn } from '../../host/certificates.ts'
+import { externalEtcdIn } from '../../host/external-etcd.ts'
+import {
+  backupsFolder,
+  editsFile,
+  inheritedEditsFile,
+  keyHistoryFile,
+  settingsFile,
+  stateFolder,
+} from '../../host/paths.ts'
+import { type AgentSettings, clusterIn } from '../../host/settings.ts'
+import { type MasterFiles, masterFilesFormat } from '../../manifests/master-files.ts'
+import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../../manifests/needed-files.ts'
+import { snapshotKeyFile, snapshotKeyOf } from '../../pki/snapshot-key.ts'
+import { ownControls } from '../fencing/fencing.ts'
+import { ownSettings, readFiles } from '../files.ts'
+import { clusterUuid, copyEtcdTools, ownUrl } from '../master/etcd.ts'
+import { ownManifests } from '../master/static-pods.ts'
+import { readApplied } from '../settings/settings-draft.ts'
+
+export interface BackupRequest {
+  /** The operator's settings. Default: the resident agent's. */
+  settings?: AgentSettings
+  /** The directory that the operator downloads a manual backup from. Unset for scheduled backups. */
+  folder?: string
+  /** The member to back up, for external etcd. */
+  url?: string | undefined
+}
+
+/** Takes a verified snapshot of the local member, and encrypts it along with the files needed to rebuild a master. */
+export const takeBackup = (request: BackupRequest): Promise<ScheduledBackup> =>
+  withHostLock(hostLockFile('backup'), { timeoutMs: maxTaskMs }, () => takeBackupLocked(request))
+
+async function takeBackupLocked({
+  settings: given,
+  folder,
+  url = ownUrl(),
+}: BackupRequest): Promise<ScheduledBackup> {
+  const settings = given ?? (await ownSettings())
+  const cluster = clusterIn(settings).metadata.name
+  const pods = ownManifests()
+  const external = externalEtcdIn(pods, existsSync)?.files
+  const manual = folder !== undefined
+  const backups = withDestination(backupsInFolder(folder ?? backupsFolder), settings)
+  const store = openMemoryStore()
+  await store.put(keys.clusterSpec(cluster), settings.declaration)
+  await store.put(keys.masterFiles(cluster), masterFilesFormat.write(await readMasterFiles(settings.node)))
+  if (settings.destination) await store.put(keys.backupDestination(cluster), settings.destination)
+  await recordAdministrators(store, cluster)
+  await recordInputs(store, clusterIn(settings))
+  const keeper = {
+    backups,
+    store,
+    publicPems: settings.backupKeys,
+    ...(!external && { clusterKey: snapshotKeyOf(await readFile(snapshotKeyFile, 'utf8')) }),
+  }
+  makeFolder(stateFolder)
+  if (!external) await copyEtcdTools()
+  // Prune first, to free space on a full disk. An unreachable destination is reported below.
+  if (!manual) await backups.prune(cluster).catch(() => {})
+  const client = etcdClient({ endpoints: [url], ...(await readEtcdClientPki(external)) })
+  const evicted: string[] = []
+  try {
+    if (!manual) {
+      const listCopies = async (): Promise<Backup[]> =>
+        (await backups.list(cluster, ignoreUnreadable)).filter(({ copiedTo }) => copiedTo)
+      const [folders, { dbSizeBytes }] = [
+        { scratch: stateFolder, kept: backupsFolder },
+        await client.status(),
+      ]
+      for await (const { id } of evictBackups(folders, dbSizeBytes, { cluster, listCopies })) evicted.push(id)
+    }
+    const taken = await withSnapshot(
+      [{ client, url, external, seat: settings.node }],
+      'main',
+      async (snapshot, file) => {
+        const at = new Date(settings.destination ? ownSecondMs(settings, Date.now()) : snapshot.takenAt)
+        await sleep(Math.max(0, at.getTime() - Date.now()))
+        const about = { cluster, uuid: clusterUuid(), generation: generationOf(snapshot.revision), manual }
+        return keepBackup(
+          keeper,
+          {
+            ...snapshot,
+            ...about,
+            id: backupId('main', at),
+            takenAt: at.toISOString(),
+            kubernetesVersion: versionIn(pods) ?? 'unknown',
+          },
+          file,
+        )
+      },
+    )
+    return evicted.length > 0 ? { ...taken, evicted } : taken
+  } catch (error) {
+    if (evicted.length === 0) throw error
+    const message = `${messageOf(error)}. Deleted ${evicted.join(', ')} to free disk space`
+    throw new HoldfastError('backup-not-taken', message, { cause: error })
+  } finally {
+    client.close()
+  }
+}
+
+/**
+ * The next second that no other master uses for a backup. A backup is named after its second, followers take theirs on
+ * the same schedule, and not every destination has conditional writes, so the files of two backups could mix. Pure.
+ */
+export function ownSecondMs(settings: AgentSettings, nowMs: number): number {
+  const names = [
+    ...new Set([settings.node, ...poolAmong(clusterIn(settings).spec.hosts ?? []).map(({ name }) => name)]),
+  ].sort()
+  const turn = Math.floor(nowMs / 1000) % names.length
+  return nowMs + 1000 * ((names.indexOf(settings.node) - turn + names.length) % names.length)
+}
+
+/** Keeps a restore of an older backup from reviving revoked kubeconfigs. Best effort, because the API may be down. */
+async function recordAdministrators(store: StateStore, cluster: string): Promise<void> {
+  const api = await fromKubeconfig(inKubernetes('admin.conf'), { timeoutMs: 5_000 }).catch(() => undefined)
+  if (api) await recordBoundGroup({ api, store, cluster }).catch(() => {})
+  api?.close()
+}
+
+/** Stores the resolved references, so that `restore` does not need their files or environment variables. */
+async function recordInputs(store: StateStore, { metadata, spec }: ClusterSpec): Promise<void> {
+  const texts = { ...passwordsIn(spec.hosts ?? [], await ownControls()), ...(await readApplied()).texts }
+  const versionOf = (text: string): number => 1 + Object.values(texts).indexOf(text)
+  const inputs = Object.entries(texts).map(([key, text]) => [key, { text, version: versionOf(text) }])
+  if (inputs.length > 0)
+    await store.put(keys.inputs(metadata.name), inputsFormat.write({ inputs: Object.fromEntries(inputs) }))
+}
+
+function withDestination(own: BackupStore, { destination }: AgentSettings): BackupStore {
+  if (destination === undefined) return own
+  const credentials = (): Promise<never> => Promise.reject(new Error('backup destination has no access key'))
+  return mirrored(
+    own,
+    openDestination(destinationFormat.parse(destination, settingsFile), { credentials }, stateFolder),
+  )
+}
+
+async function readMasterFiles(name: string): Promise<MasterFiles> {
+  const pods = ownManifests()
+  const editsPath = [inheritedEditsFile, editsFile].find(existsSync)
+  const needs = await readNeeds(localHost(), pods, editsPath)
+  const own = { name, host: localHost(), files: await listNeeded(localHost(), needs) }
+  const { copies, blanks } = await compareFiles(needs, own)
+  const served = certificateIn(await readIfThere(inKubernetes('pki/apiserver.crt')))
+  const shared = externalEtcdIn(pods, existsSync) ? clusterKeys.filter(existsSync) : clusterKeys
+  const edits = await readFiles({ paths: editsPath ? [editsPath] : [] })
+  return {
+    name,
+    address: hostIn(flagIn(pods, 'etcd', 'initial-advertise-peer-urls')),
+    networks: Object.values(networkInterfaces()).flatMap((addresses = []) =>
+      addresses.flatMap(({ cidr }) => cidr ?? []),
+    ),
+    pods,
+    certificateNames: served ? namesIn(served) : [],
+    files: [
+      ...(await readFiles({ paths: [...shared, ...[keyHistoryFile].filter(existsSync), ...copies] })),
+      ...blanks,
+      ...edits.map((file) => ({ ...file, path: inheritedEditsFile })),
+    ],
+  }
+}
+
+/** A backup is taken and verified in `scratch`, which needs twice its size, and stored in `kept`. */
+type Folders = Record<'scratch' | 'kept', string>
+
+/** Allows for encryption overhead and the copy of the state. */
+const storedBytes = (sizeBytes: number): number => 1.01 * sizeBytes + 10e6
+
+/**
+ * Deletes old scheduled backups until one of this size fits, and yields each deleted backup.
+ * @throws HoldfastError `backup-not-taken`, before deleting anything, if that would not free enough space
+ */
+export async function* evictBackups(
+  { scratch, kept }: Folders,
+  sizeBytes: number,
+  shortage: Pick<Shortage, 'cluster' | 'listCopies'>,
+): AsyncGenerator<Backup> {
+  makeFolder(kept)
+  const [disk, keptFreeBytes] = [await statfs(scratch), await freeBytes(kept)]
+  const isOneDisk = (await stat(scratch)).dev === (await stat(kept)).dev
+  const scratchFits = (freedBytes: number): boolean =>
+    !fillsDisk({ ...disk, bavail: disk.bavail + freedBytes / disk.bsize }, 2 * sizeBytes)
+  const fitsAfter = (freedBytes: number): boolean =>
+    isOneDisk
+      ? scratchFits(freedBytes)
+      : scratchFits(0) && keptFreeBytes + freedBytes > storedBytes(sizeBytes)
+  const backups = backupsInFolder(kept)
+  const evicted = await planEvictions({ ...shortage, backups, fitsAfter }, Date.now())
+  if (!evicted) {
+    const lack = scratchFits(0)
+      ? `the disk holding ${kept} is full`
+      : `the disk holding ${scratch} would have less than 20% free`
+    throw notTaken('main', `${lack}, and deleting old backups would not help. Free up disk space`)
+  }
+  for (const backup of evicted) {
+    await backups.remove(backup)
+    yield backup
+  }
+}

@@ -1,0 +1,310 @@
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import { appendFile, copyFile, rename, rm, rmdir } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { command } from '../../../../agent/command.ts'
+import { snapshotOf } from '../../../../agent/etcd/standalone.ts'
+import { readIfThere, writeIfChanged } from '../../../../agent/files.ts'
+import { HoldfastError, messageOf } from '../../../../base/errors.ts'
+import { sha256OfFile } from '../../../../base/exec/local.ts'
+import { makeFolder } from '../../../../base/system/files.ts'
+import { timeLimitMs } from '../../../../base/time-limit.ts'
+import { masterManifests } from '../../../../core/plan/host-node.ts'
+import { generationOf } from '../../../../core/quorum/records.ts'
+import type { Copy } from '../../../../core/quorum/recovery.ts'
+import { readDatabaseStatus } from '../../../../kube/etcd/database.ts'
+import { readLogEnd, readLogOwner } from '../../../../kube/etcd/wal.ts'
+import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
+import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../../../../kube/kubeadm/static-pod.ts'
+import * as paths from '../../host/paths.ts'
+import { withoutBootstrap } from '../../manifests/etcd-guard.ts'
+import { clusterUuid, copyEtcdTools, ownMember, shortfallMb } from '../master/etcd.ts'
+import { setAside } from '../master/master.ts'
+import { startKubeVip } from '../master/other-pods.ts'
+import { forgetCluster, readMemory } from '../master/own-state.ts'
+import {
+  keptManifests,
+  killPods,
+  manifestPath,
+  moveIfThere,
+  ownManifests,
+  processOf,
+} from '../master/static-pods.ts'
+import { useLocalApiserver } from '../node/endpoint.ts'
+
+/** The on-disk state of a master's etcd member, whether or not it is running. */
+export interface MemberFiles {
+  /** The cluster UUID. */
+  uuid: string
+  name: string
+  peerUrl: string
+  etcdVersion: string
+  /** A recovery stopped the static pods and has not restarted all of them. */
+  isStopped: boolean
+  isPlaceholder: boolean
+  /** It runs no member, but may have data from its time as a master. */
+  isSpare: boolean
+  /** The generation that its agent followed last. */
+  followed?: number | undefined
+  /** The ID of that etcd cluster. */
+  followedId?: string | undefined
+  dataFolder: string
+  /** All data on this host that etcd could be recovered from. */
+  copies: (Omit<Copy, 'where'> & { folder: string; clusterId?: string | undefined })[]
+}
+
+const maxSetAsideCopies = 3
+/** Time for a component to shut down gracefully and close its files. */
+const gracefulMs = 3_000
+const quietMs = 2_000
+
+/** @returns null if this host has neither a member nor data from a previous one */
+export async function findCopies(): Promise<MemberFiles | null> {
+  const [pods, isSpare] = [keptManifests(), !ownManifests().etcd]
+  if (!pods.etcd) return null
+  const dataFolder = dataFolderIn(pods)
+  const setAsideFolders = [...pathsIn(dataFolder, 'set-aside-'), ...pathsIn(paths.stateFolder, 'etcd-2')]
+    .sort((one, other) => statSync(other).mtimeMs - statSync(one).mtimeMs)
+    .slice(0, maxSetAsideCopies)
+  if (isSpare && setAsideFolders.length === 0) return null
+  await copyEtcdTools()
+  const memory = await readMemory()
+  const copies: MemberFiles['copies'] = []
+  // No member of this cluster wrote whatever is in a spare's data directory.
+  for (const folder of isSpare ? setAsideFolders : [dataFolder, ...setAsideFolders]) {
+    const log = await readLogEnd(folder)
+    if (!log) continue
+    const isOwn = folder === dataFolder
+    const clusterId = (await readLogOwner(folder))?.clusterId
+    const isForeign = memory?.clusterId !== undefined && memory.clusterId !== clusterId
+    copies.push({
+      kind: isOwn ? 'member' : 'set-aside',
+      folder,
+      ...(await generationIn(folder, isOwn && processOf('etcd') !== undefined)),
+      attempt: 1,
+      clusterId,
+      isForeign,
+      writtenMs: lastWriteMs(folder),
+      ...log,
+    })
+  }
+  return {
+    uuid: clusterUuid(),
+    name: flagIn(pods, 'etcd', 'name') ?? '',
+    peerUrl: flagIn(pods, 'etcd', 'initial-advertise-peer-urls') ?? '',
+    etcdVersion: /Version: (\S+)/.exec(await command('etcd', ['--version']))?.[1] ?? '',
+    isStopped: masterManifests.some(
+      (pod) => existsSync(manifestPath(pod, paths.recoveryManifests)) && !existsSync(manifestPath(pod)),
+    ),
+    isPlaceholder: existsSync(paths.placeholderMark),
+    isSpare,
+    followed: memory?.generation,
+    followedId: memory?.clusterId,
+    dataFolder,
+    copies,
+  }
+}
+
+/** Reads the data on a former master, which has no manifests or keys, and may have no etcd binaries. */
+export async function findOldCopies({
+  folders,
+}: {
+  folders: readonly string[]
+}): Promise<Pick<MemberFiles, 'copies'> & { errors: string[] }> {
+  const copies: MemberFiles['copies'] = []
+  const errors: string[] = []
+  for (const folder of folders.slice(0, maxSetAsideCopies)) {
+    try {
+      const log = await readLogEnd(folder)
+      if (!log) continue
+      const { revision, appliedIndex } = readDatabaseStatus(`${folder}/member/snap/db`)
+      copies.push({
+        kind: 'set-aside',
+        folder,
+        generation: generationOf(revision),
+        attempt: 1,
+        clusterId: (await readLogOwner(folder))?.clusterId,
+        writtenMs: lastWriteMs(folder),
+        term: log.term,
+        index: canRunEtcd() ? log.index : appliedIndex,
+      })
+    } catch (error) {
+      errors.push(`${folder}: ${messageOf(error)}`)
+    }
+  }
+  return { copies, errors }
+}
+
+const canRunEtcd = (): boolean => keptManifests().etcd !== undefined
+
+const pathsIn = (folder: string, prefix: string): string[] =>
+  (existsSync(folder) ? readdirSync(folder) : [])
+    .filter((name) => name.startsWith(prefix))
+    .map((name) => `${folder}/${name}`)
+
+const lastWriteMs = (folder: string): number =>
+  Math.max(
+    // A running member deletes its old segments.
+    ...pathsIn(`${folder}/member/wal`, '0').map(
+      (file) => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0,
+    ),
+  )
+
+/** An unreadable database must not keep the other copies from being listed. */
+export const generationIn = (
+  folder: string,
+  isRunning: boolean,
+): Promise<Pick<Copy, 'generation' | 'unreadable'>> =>
+  revisionIn(`${folder}/member/snap/db`, isRunning).then(
+    (revision) => ({ generation: generationOf(revision) }),
+    // etcdutl crashes on a truncated file, with a long stack trace.
+    (error: unknown) => ({ generation: 1, unreadable: messageOf(error).replace(/\n.*/s, '') }),
+  )
+
+async function revisionIn(file: string, isRunning: boolean): Promise<number> {
+  if (!isRunning) {
+    const args = ['snapshot', 'status', file, '--write-out=json']
+    const stdout = await command('etcdutl', args, { timeoutMs: timeLimitMs(statSync(file).size) })
+    return (JSON.parse(stdout) as { revision: number }).revision
+  }
+  const status = await ownMember()
+    .then((client) => client.status())
+    .catch(() => undefined)
+  if (status) return status.revision
+  // A running member locks its file even if it hangs, and etcdutl would wait for that lock.
+  const copy = `${paths.stateFolder}/etcd-locked.db`
+  makeFolder(paths.stateFolder)
+  return copyFile(file, copy)
+    .then(() => revisionIn(copy, false))
+    .finally(() => rm(copy, { force: true }))
+}
+
+/** Moves the static pod manifests aside, so that kubelet restarts nothing, even after a reboot. */
+export async function stopControlPlane(): Promise<void> {
+  // kubelet would run these copies instead, so they are moved away permanently.
+  for (const file of readdirSync(paths.manifestsFolder).filter(isManifestCopy))
+    await moveIfThere(`${paths.manifestsFolder}/${file}`, inKubernetes(`manifest-copies/${file}`))
+  await moveIfThere(paths.manifestWithoutData, manifestPath('etcd', paths.recoveryManifests))
+  for (const folder of [paths.stoppedManifests, paths.manifestsFolder])
+    for (const pod of masterManifests)
+      await moveIfThere(manifestPath(pod, folder), manifestPath(pod, paths.recoveryManifests))
+  // A spare that takes part in the recovery becomes a full master.
+  for (const pod of masterManifests.filter((name) => !ownManifests()[name]))
+    await moveIfThere(manifestPath(pod, paths.spareManifests), manifestPath(pod, paths.recoveryManifests))
+  await rm(paths.spareManifests, { recursive: true, force: true })
+  await sleep(gracefulMs)
+  await killPods(masterManifests, quietMs)
+}
+
+/**
+ * Uses the whole WAL, because a write can be acknowledged before the survivor learns that it was committed. That is
+ * impossible on a worker, and for a member that logged its own removal: etcd panics with "removed all voters".
+ */
+export async function snapshotData({ folder }: { folder: string }): Promise<void> {
+  makeFolder(paths.stateFolder)
+  if (!canRunEtcd()) return snapshotDatabase(folder)
+  try {
+    await copyEtcdTools()
+    await snapshotOf(folder, paths.recoverySnapshot)
+  } catch (error) {
+    if (!(await logsOwnRemoval(folder))) throw error
+    await snapshotDatabase(folder)
+  }
+}
+
+/** A snapshot is a database followed by its SHA-256. */
+async function snapshotDatabase(folder: string): Promise<void> {
+  await copyFile(`${folder}/member/snap/db`, paths.recoverySnapshot)
+  await appendFile(paths.recoverySnapshot, await sha256OfFile(paths.recoverySnapshot), 'hex')
+}
+
+/** Searches the end of the WAL for a raftpb.ConfChange with type (field 2) RemoveNode and its own node ID (field 3). */
+async function logsOwnRemoval(folder: string): Promise<boolean> {
+  const owner = await readLogOwner(folder)
+  if (!owner) return false
+  const change = [0x10, 1, 0x18]
+  for (let id = BigInt(`0x${owner.memberId}`); id > 0n; id >>= 7n)
+    change.push(Number(id & 0x7fn) | (id > 0x7fn ? 0x80 : 0))
+  const segments = pathsIn(`${folder}/member/wal`, '0').filter((file) => file.endsWith('.wal'))
+  return segments
+    .sort()
+    .slice(-2)
+    .some((file) => readFileSync(file).includes(Buffer.from(change)))
+}
+
+/**
+ * A full disk would crash the current members on all masters together. The snapshot and the new data may share a disk.
+ * @throws HoldfastError `member-not-rebuilt`
+ */
+export async function checkDiskSpace({ sizeBytes }: { sizeBytes: number }): Promise<void> {
+  const folders = [paths.stateFolder, dataFolderIn(keptManifests())] as const
+  await discardData()
+  for (const folder of folders) makeFolder(folder)
+  const copies = statSync(folders[0]).dev === statSync(folders[1]).dev ? 2 : 1
+  for (const folder of folders) {
+    const lackingMb = await shortfallMb(folder, copies * sizeBytes)
+    if (lackingMb > 0)
+      throw new HoldfastError(
+        'member-not-rebuilt',
+        `${folder} needs ${lackingMb} MB more disk space for the new data`,
+        {
+          remedy: 'Free up disk space. The set-aside-… directories contain old etcd data.',
+        },
+      )
+  }
+}
+
+/** Removes data that a recovery staged but never activated. */
+export async function discardData(): Promise<void> {
+  for (const path of [paths.recoverySnapshot, `${dataFolderIn(keptManifests())}/next`])
+    await rm(path, { recursive: true, force: true })
+}
+
+/** Restores the snapshot into a staging directory. @param flags for `etcdutl snapshot restore` */
+export async function prepareData({ flags }: { flags: readonly string[] }): Promise<void> {
+  const folder = dataFolderIn(keptManifests())
+  const timeoutMs = timeLimitMs(statSync(paths.recoverySnapshot).size)
+  await rm(`${folder}/next`, { recursive: true, force: true })
+  makeFolder(folder)
+  await command(
+    'etcdutl',
+    ['snapshot', 'restore', paths.recoverySnapshot, `--data-dir=${folder}/next`, ...flags],
+    { timeoutMs },
+  )
+  await command('chown', ['--recursive', `--reference=${folder}`, `${folder}/next`])
+  await command('sync', ['--file-system', folder], { timeoutMs })
+}
+
+/** Activates the staged data. @returns the directory with the old data */
+export async function placeData(): Promise<string | undefined> {
+  const folder = dataFolderIn(keptManifests())
+  if (processOf('etcd') !== undefined) throw new Error('etcd is still running')
+  if (!existsSync(`${folder}/next/member`)) throw new Error(`no new data found in ${folder}/next`)
+  // etcd is already stopped, so this needs no extra restart.
+  const manifest = await readIfThere(manifestPath('etcd', paths.recoveryManifests))
+  if (manifest)
+    await writeIfChanged(manifestPath('etcd', paths.recoveryManifests), withoutBootstrap(manifest))
+  await forgetCluster()
+  const old = await setAside(folder)
+  await rename(`${folder}/next/member`, `${folder}/member`)
+  await rmdir(`${folder}/next`)
+  await rm(paths.placeholderMark, { force: true })
+  await command('sync', ['--file-system', folder])
+  return old
+}
+
+/** Moves these manifests back, unless a newer one has been written since. */
+export async function resumePods({ pods }: { pods: readonly Component[] }): Promise<void> {
+  for (const pod of pods) {
+    const kept = manifestPath(pod, paths.recoveryManifests)
+    await (existsSync(manifestPath(pod)) ? rm(kept, { force: true }) : moveIfThere(kept, manifestPath(pod)))
+  }
+}
+
+export async function endRecovery(): Promise<void> {
+  await rmdir(paths.recoveryManifests).catch(() => {})
+  await rm(paths.recoverySnapshot, { force: true })
+  await startKubeVip()
+  const hasRestarted = await useLocalApiserver(ownManifests())
+  // The restored data may not include this Node, and kubelet registers it only at startup.
+  if (!hasRestarted) await command('systemctl', ['restart', 'kubelet'])
+}

@@ -1,0 +1,66 @@
+import { messageOf } from '../../../../base/errors.ts'
+import type { HealingNote } from '../../../../core/healing/leadership.ts'
+import { mayBeOff } from '../../../../core/healing/power.ts'
+import { fenceTimeoutMs } from '../../../../core/healing/power-watch.ts'
+import type { EtcdClient } from '../../../../kube/etcd/client.ts'
+import { switchPower } from '../../fencing/fence-agent.ts'
+import { listPowerNodes } from '../../fencing/nodes.ts'
+import type { AgentSettings } from '../../host/settings.ts'
+import {
+  changeTaint,
+  ownDependencies,
+  type PowerDependencies,
+  powerKey,
+  powerRecordFormat,
+} from './fencing.ts'
+
+/**
+ * Reverts half-finished fencing when there is no leader to continue it. A master that Holdfast powered off may be the
+ * one needed to regain quorum. So once the last leader's calls have timed out, every master powers such hosts on, based
+ * on its local member's copy of the record. That copy may be stale, so workers are skipped: an operator may have
+ * cordoned them since.
+ * @returns one round, which must not overlap the next
+ */
+export function powerUndoer(
+  { node, pool = [] }: AgentSettings,
+  etcd: Pick<EtcdClient, 'get'>,
+  dependencies: PowerDependencies = ownDependencies(),
+): (isLeaderless: boolean) => Promise<HealingNote[]> {
+  const { host, api, controls, nowMs, recordEvent } = dependencies
+  let last = { atMs: nowMs(), notes: [] as HealingNote[] }
+  /** Each host is powered on once per record revision, because an operator may power it off again. */
+  const switched = new Map<string, number>()
+
+  async function undo(): Promise<HealingNote[]> {
+    // A spare has no member, and a master's may be down. Then another master has to do this.
+    const stored = await etcd.get(powerKey, { serializable: true }).catch(() => undefined)
+    if (!stored) return []
+    const { hosts: entries } = powerRecordFormat.parse(stored.value, powerKey)
+    const notes: HealingNote[] = []
+    for (const [name, control] of await controls()) {
+      if (!pool.some((one) => one.name === name)) continue
+      if (name === node || !mayBeOff(entries[name]) || switched.get(name) === stored.modRevision) continue
+      try {
+        await switchPower(host, control, 'on')
+        switched.set(name, stored.modRevision)
+        recordEvent('HostSwitchedOn', `powered on ${name}: there is no leader to finish its restart`, name)
+      } catch (error) {
+        notes.push({ host: name, text: `it may be off, and could not be powered on: ${messageOf(error)}` })
+      }
+    }
+    // Without quorum the API is down, unless an administrator has restored a cluster that no agent follows yet.
+    const nodes = await api()
+      .then(listPowerNodes)
+      .catch(() => [])
+    for (const { name, node: state, taint } of nodes)
+      if (state === 'reporting' && taint === 'ours')
+        notes.push(...(await changeTaint(dependencies, name, false)))
+    return notes
+  }
+
+  return async (isLeaderless) => {
+    if (!isLeaderless) last = { atMs: nowMs(), notes: [] }
+    else if (nowMs() - last.atMs >= fenceTimeoutMs) last = { notes: await undo(), atMs: nowMs() }
+    return last.notes
+  }
+}

@@ -1,0 +1,195 @@
+import { messageOf } from '../../../../base/errors.ts'
+import { type ClusterMemory, classifyData, previousClusterId } from '../../../../core/healing/cluster.ts'
+import type { HealingNote, Leadership } from '../../../../core/healing/leadership.ts'
+import { decideOwn, type OwnState } from '../../../../core/healing/own.ts'
+import { type HostReport, learnerIn, needsReplacement } from '../../../../core/healing/pool.ts'
+import { memberFile } from '../../host/paths.ts'
+import type { HealingHost } from './healing-host.ts'
+import { lastingNotes } from './lasting-notes.ts'
+import { type HealingOptions, type Leading, leader } from './lead.ts'
+import { type ObservedPool, type Probe, poolObserver } from './pool.ts'
+import { selfTester } from './self-test.ts'
+
+export interface Healer {
+  /** Observes the masters and spares, and takes this host's next step. */
+  tick(): Promise<void>
+  /** The time until the next tick. */
+  pauseMs(): number
+  /** This host is changing its role. */
+  isBusy(): boolean
+  /** Undefined unless the local member was the leader at the last tick. */
+  leadership(): Leadership | undefined
+  /** At the last tick, this host followed no cluster, and no operator was working on it. */
+  isLeaderless(): boolean
+  /** At the last tick, the cluster had quorum, and the local etcd responded but was not one of its healthy voters. */
+  hasStrayEtcd(): boolean
+  notes(): readonly HealingNote[]
+}
+
+const pausesMs = { usual: 2_000, urgent: 250 }
+/** Such a host still follows the member list, but makes no decision and replaces no master. */
+const behind = 'it has not caught up with the cluster spec'
+
+/** The result of one tick. */
+interface Outcome {
+  leading?: Leading
+  warnings?: HealingNote[]
+  isLeaderless?: boolean
+  hasStrayEtcd?: boolean
+  isUrgent?: boolean
+}
+
+/** Runs on every master and spare. Each follows the etcd member list; only the etcd leader's agent changes it. */
+export function healer(options: HealingOptions, host: HealingHost): Healer {
+  const { self } = options
+  const observe = poolObserver(options, host.nowMs)
+  const test = selfTester(
+    options.pool.filter(({ name }) => name !== self),
+    host,
+  )
+  const lead = leader(options, host)
+  const [steps, lasting] = [stepRunner(host), lastingNotes(host)]
+  let last: Outcome = {}
+  let notes: HealingNote[] = []
+
+  /** Publishes this host's report and starts its next step. */
+  async function follow(
+    pool: ObservedPool,
+    probes: readonly Probe[],
+    memory: ClusterMemory | undefined,
+    { wasBusy, isBehind }: { wasBusy: boolean; isBehind: boolean },
+  ): Promise<HostReport> {
+    const { clusterId, generation } = pool
+    const owner = probes.find(({ name }) => name === self)?.status ?? (await host.readLogOwner())
+    const formerId = previousClusterId(memory, pool, owner?.clusterId)
+    const member = pool.hosts.find(({ name }) => name === self)?.member
+    const otherData =
+      pool.ownEtcd === 'silent'
+        ? classifyData(owner, { clusterId, formerId, memberId: member?.id })
+        : undefined
+    const etcd = otherData ?? pool.ownEtcd
+    const sizeBytes = Math.max(...probes.map(({ status }) => status?.dbSizeBytes ?? 0))
+    const { hasManifests, hasSpareManifests, hasEveryManifest, isMounted, ...facts } = await host.describe({
+      state: etcd,
+      sizeBytes,
+    })
+    const { isStandingBy, pause } = facts
+    const isIdle = isStandingBy && !member && !wasBusy
+    const isSpare = !member && (isIdle || !!memory?.isSpare)
+    await host.remember(
+      { clusterId, formerId, generation, isSpare },
+      etcd === 'serves' || (isStandingBy && isMounted),
+    )
+    const { unfit, ...tested } = await test({
+      isNeeded: needsReplacement(pool),
+      isStandingBy,
+      mayListen: isIdle && !pause,
+    })
+    const foreign = isStandingBy && pool.ownEtcd !== 'silent' ? 'it runs an unmanaged etcd' : undefined
+    const reaches = probes.flatMap(({ name, members }) => (members ? name : []))
+    const report = {
+      ...facts,
+      unfit: facts.unfit ?? foreign ?? unfit ?? (isBehind && isStandingBy ? behind : undefined),
+      reaches,
+      ...tested,
+      ...(member && otherData && !isStandingBy && aboutOtherData(self, otherData)),
+    }
+    const own: OwnState = {
+      name: self,
+      hasManifests,
+      hasSpareManifests,
+      hasEveryManifest,
+      wasSpare: isSpare,
+      etcd,
+      unfit: report.unfit,
+      pause,
+    }
+    const step = decideOwn(own, pool)
+    if (step && !wasBusy) steps.start(() => host.takeStep(step, pool.members))
+    await pool.report(report)
+    return report
+  }
+
+  async function followNone(doubt: string | undefined): Promise<Outcome> {
+    await host.listen(false)
+    if (await host.pause()) return {}
+    const remedy = `Stop any stray etcd. If you restored this cluster manually, run \`holdfast update cluster --yes\`. If the problem persists, remove ${memberFile}`
+    const text = `${doubt}, so healing takes no action. ${remedy}`
+    return { isLeaderless: true, warnings: doubt ? [{ host: self, text, needsOperator: true }] : [] }
+  }
+
+  async function observeAndAct(): Promise<Outcome> {
+    // A step that finishes during this observation may make it stale.
+    const wasBusy = steps.isBusy()
+    // A member that fails a probe counts as unreachable from the start of that probe.
+    const atMs = host.nowMs()
+    const [probes, memory] = await Promise.all([host.probe(), host.readMemory()])
+    const { pool, doubt } = await observe(probes, memory)
+    if (!pool) return followNone(doubt)
+    const isBehind = await host.catchUp(pool.client, !wasBusy)
+    const report = await follow(pool, probes, memory, { wasBusy, isBehind })
+    const isUrgent = learnerIn(pool) !== undefined && pool.record.swap !== undefined
+    const status = probes.find(({ name }) => name === self)?.status
+    if (pool.ownEtcd !== 'serves') return { isUrgent, hasStrayEtcd: pool.ownEtcd !== 'silent' }
+    if (!status || status.leaderId !== status.memberId) return { isUrgent }
+    if (isBehind)
+      return {
+        warnings: [{ host: self, text: `${behind}, so healing takes no action`, needsOperator: true }],
+      }
+    const hosts = pool.hosts.map((one) => (one.name === self ? { ...one, report, isReporting: true } : one))
+    const leading = await lead({ ...pool, hosts }, status, atMs)
+    const isDue = leading.notes.some(({ inMs }) => inMs && inMs < 2 * pausesMs.usual)
+    return { leading, warnings: leading.warnings, isUrgent: isUrgent || leading.hasActed || isDue }
+  }
+
+  return {
+    async tick() {
+      try {
+        last = await observeAndAct()
+      } catch (error) {
+        last = {}
+        notes = []
+        // Do not leave the test listeners open.
+        await host.listen(false)
+        throw error
+      }
+      const { leading, warnings = [] } = last
+      const [alarms, plans] = [true, false].map((is) =>
+        (leading?.notes ?? []).filter(({ needsOperator }) => !!needsOperator === is),
+      )
+      notes = [...(plans ?? []), ...lasting([...(alarms ?? []), ...warnings])]
+    },
+    pauseMs: () => (last.isUrgent ? pausesMs.urgent : pausesMs.usual),
+    isBusy: steps.isBusy,
+    leadership: () => last.leading?.leadership,
+    isLeaderless: () => last.isLeaderless ?? false,
+    hasStrayEtcd: () => last.hasStrayEtcd ?? false,
+    notes: () => notes,
+  }
+}
+
+/** The report of a member whose data is not its own. An administrator may be restoring the masters one at a time. */
+const aboutOtherData = (self: string, etcd: OwnState['etcd']): Partial<HostReport> =>
+  etcd === 'outdated'
+    ? { lostData: 'its data directory belongs to a previous member' }
+    : { doubt: `${self} has data from another etcd cluster. Finish your restore, or move that data aside` }
+
+/** Runs this host's steps in the background, and backs off briefly after a failure. */
+function stepRunner({ nowMs, reportWaiting }: HealingHost): {
+  start(step: () => Promise<void>): void
+  isBusy(): boolean
+} {
+  let busyUntilMs = Number.NEGATIVE_INFINITY
+  return {
+    start(step) {
+      busyUntilMs = Number.POSITIVE_INFINITY
+      void step()
+        .then(() => undefined, messageOf)
+        .then((problem) => {
+          reportWaiting('own role', problem)
+          busyUntilMs = nowMs() + (problem ? pausesMs.usual : 0)
+        })
+    },
+    isBusy: () => nowMs() < busyUntilMs,
+  }
+}

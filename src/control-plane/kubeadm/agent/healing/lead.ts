@@ -1,0 +1,98 @@
+import { messageOf } from '../../../../base/errors.ts'
+import { decideHealing, type HealingStep } from '../../../../core/healing/decide.ts'
+import { type HealingNote, type Leadership, leadershipOf } from '../../../../core/healing/leadership.ts'
+import { manualChangeIn, namesOf, sparesIn, whyPaused } from '../../../../core/healing/pool.ts'
+import { warningsAbout } from '../../../../core/healing/warnings.ts'
+import { advancePool, noticeMs, type PoolWatch } from '../../../../core/healing/watch.ts'
+import type { EtcdStatus } from '../../../../kube/etcd/client.ts'
+import type { Healing } from '../../../../spec/healing.ts'
+import type { PoolAddress } from '../../host/settings.ts'
+import { peerUrl } from '../../manifests/new-manifests.ts'
+import type { HealingHost } from './healing-host.ts'
+import type { ObservedPool } from './pool.ts'
+
+export interface HealingOptions extends Healing {
+  self: string
+  pool: readonly PoolAddress[]
+  /** How many masters are declared. */
+  masters: number
+}
+
+/** The outcome of one tick of the leader's agent. */
+export interface Leading {
+  leadership: Leadership
+  notes: HealingNote[]
+  warnings: HealingNote[]
+  /** A step was attempted, so the next one may be due. */
+  hasActed: boolean
+}
+
+const demoteEveryMs = 30_000
+
+/** @returns the tick of the etcd leader's agent, which acts on an observation taken at `atMs` */
+export function leader(
+  options: HealingOptions,
+  host: HealingHost,
+): (pool: ObservedPool, own: EtcdStatus, atMs: number) => Promise<Leading> {
+  const { self, afterMs, bootMs } = options
+  let last: { watch: PoolWatch; term: string; atMs: number } | undefined
+  let demotedMs = Number.NEGATIVE_INFINITY
+
+  return async (pool, { version: etcdVersion, raftTerm }, atMs) => {
+    // The timers survive a failed tick, but not a leader change.
+    const term = `${pool.clusterId} ${raftTerm}`
+    const before = last?.term === term ? last : undefined
+    const [isDrilled, isBooting] = [await host.isDrilled(), host.uptimeMs() < bootMs]
+    const elapsedMs = atMs - (before?.atMs ?? atMs)
+    const watch = advancePool(before?.watch, pool, { self, elapsedMs, afterMs, isBooting })
+    last = { watch, term, atMs }
+    const situation = { ...pool, ...watch, self, afterMs, etcdVersion, isBooting, isDrilled }
+    const { step: decided, record, notes } = decideHealing(situation)
+    // Leadership is not a lock. If two agents decide concurrently, only one can store its record.
+    const isStored = !record || (await pool.store(record))
+    // An agent that has stalled must not act on its stale observation.
+    const step = isStored && host.nowMs() - atMs < noticeMs ? decided : undefined
+    const problem = step && (await takeStep(step, pool, options, host).then(() => undefined, messageOf))
+    const removed = step?.do === 'remove' && !problem ? [step.host] : []
+    const mayDemote = !whyPaused(pool) && !pool.rival && !manualChangeIn(pool)
+    // A failed host cannot remove its own label.
+    if (mayDemote && (removed.length > 0 || atMs - demotedMs > demoteEveryMs)) {
+      demotedMs = atMs
+      void host
+        .demote([...namesOf(sparesIn(pool)), ...removed])
+        .then(() => undefined, messageOf)
+        .then((failure) => host.reportWaiting('labels of spares', failure))
+    }
+    return {
+      leadership: leadershipOf(situation),
+      notes: problem ? [...notes, { host: step.host, text: `etcd error: ${problem}` }] : notes,
+      warnings: warningsAbout(situation),
+      hasActed: step !== undefined,
+    }
+  }
+}
+
+/** etcd briefly rejects some steps, such as adding a learner right after a reconnect. The next tick decides again. */
+async function takeStep(
+  step: HealingStep,
+  { client }: ObservedPool,
+  { pool }: HealingOptions,
+  { disconnect, recordEvent }: HealingHost,
+): Promise<void> {
+  const { host } = step
+  const address = pool.find(({ name }) => name === host)?.address ?? ''
+  if (step.do === 'remove') {
+    await disconnect(address)
+    await client.memberRemove(step.id)
+    recordEvent('EtcdMemberRemoved', `removed etcd member ${host}: ${step.why}`, host)
+  } else if (step.do === 'add-learner') {
+    await client.memberAdd({ peerUrls: [peerUrl({ address })], isLearner: true })
+    recordEvent('EtcdLearnerAdded', `added ${host} to etcd as a learner`, host)
+  } else if (step.do === 'promote') {
+    await client.memberPromote(step.id)
+    recordEvent('EtcdLearnerPromoted', `promoted ${host} to etcd voter`, host)
+  } else {
+    await client.moveLeader(step.id)
+    recordEvent('EtcdLeaderTransferred', `transferred leadership to ${host}, which reaches more hosts`, host)
+  }
+}

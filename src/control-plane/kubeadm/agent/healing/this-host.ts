@@ -1,0 +1,85 @@
+import { createSecureContext, type SecureContext } from 'node:tls'
+import { runInTransientUnit } from '../../../../agent/duties/keep-backups.ts'
+import { readEtcdClientPki } from '../../../../agent/etcd/client-pki.ts'
+import { recordEvent } from '../../../../agent/events/record.ts'
+import { ownApi } from '../../../../agent/node/own-api.ts'
+import { reportWaiting } from '../../../../agent/program.ts'
+import { ports } from '../../../../base/constants.ts'
+import { localHost } from '../../../../base/exec/local.ts'
+import type { OwnStep } from '../../../../core/healing/own.ts'
+import type { EtcdMember } from '../../../../kube/etcd/client.ts'
+import { killPeerConnections } from '../../../../kube/etcd/members.ts'
+import { readLogOwner } from '../../../../kube/etcd/wal.ts'
+import { demoteNode } from '../../../../kube/kubeadm/nodes.ts'
+import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
+import { dataFolderIn, flagIn } from '../../../../kube/kubeadm/static-pod.ts'
+import type { PoolAddress } from '../../host/settings.ts'
+import { lockHolder, ownPause, readMemory, remember, uptimeMs } from '../master/own-state.ts'
+import { keptManifests, ownManifests, readSpareManifests } from '../master/static-pods.ts'
+import type { HealingHost } from './healing-host.ts'
+import { portHolder, testLink } from './links.ts'
+import { ownReporter, testDisk } from './own-report.ts'
+import { prober } from './probes.ts'
+
+const etcdPorts = [ports.etcd.main.client, ports.etcd.main.peer]
+
+/** The healer's access to the host that it runs on. @param zone the declared zone */
+export function thisHost(
+  self: string,
+  pool: readonly PoolAddress[],
+  zone: string | undefined,
+): Omit<HealingHost, 'catchUp'> {
+  const own = pool.filter(({ name }) => name === self)
+  let tls: { cert: string; context: SecureContext } | undefined
+  return {
+    nowMs: () => performance.now(),
+    uptimeMs,
+    isDrilled: async () => (await lockHolder()) === 'drill',
+    pause: ownPause,
+    probe: prober(self, pool),
+    async testLink(address) {
+      const pki = await readEtcdClientPki()
+      if (tls?.cert !== pki.cert) tls = { cert: pki.cert, context: createSecureContext(pki) }
+      return testLink(address, etcdPorts, tls.context)
+    },
+    testDisk,
+    // kubeadm's etcd also needs its client port on loopback.
+    listen: portHolder([
+      ...own.flatMap(({ address }) => etcdPorts.map((port) => ({ host: address, port }))),
+      { host: '127.0.0.1', port: ports.etcd.main.client },
+    ]),
+    describe: ownReporter(self, zone),
+    readLogOwner: () => readLogOwner(dataFolderIn(keptManifests())),
+    readMemory,
+    remember: (memory, knowsDisk) => remember(memory, knowsDisk ? keptManifests() : undefined),
+    takeStep: (step, members) => takeStep(self, step, members),
+    // Not every kernel can close these connections, and doing so only saves seconds.
+    disconnect: (address) => killPeerConnections(localHost(), 'main', address).catch(() => {}),
+    async demote(hosts) {
+      const api = await ownApi(inKubernetes('admin.conf'))()
+      for (const name of hosts) await demoteNode(api, name)
+    },
+    recordEvent,
+    reportWaiting,
+  }
+}
+
+async function takeStep(self: string, step: OwnStep, members: readonly EtcdMember[]): Promise<void> {
+  if (step === 'stand-by') {
+    await runInTransientUnit(step, { etcdManifest: ownManifests().etcd ?? '' })
+    recordEvent(
+      'EtcdDataSetAside',
+      'its etcd member was removed, so this host stopped its control plane and is now a spare',
+    )
+  } else if (step === 'join-etcd') {
+    const ownName = flagIn(readSpareManifests() ?? {}, 'etcd', 'name') ?? self
+    const own = members.find(({ name, isLearner }) => isLearner && name === '')
+    // A voter that has never started has no name either, and etcd compares only the addresses.
+    const nameOf = (member: EtcdMember): string => (member === own ? ownName : member.name || member.id)
+    const peers = members.flatMap((member) => member.peerUrls.map((url) => `${nameOf(member)}=${url}`))
+    await runInTransientUnit(step, { initialCluster: peers.join(','), peerUrl: own?.peerUrls[0] })
+  } else {
+    await runInTransientUnit(step, { node: self })
+    recordEvent('ApiserverReady', 'this spare is now a master')
+  }
+}

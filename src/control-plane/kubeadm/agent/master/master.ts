@@ -1,0 +1,146 @@
+import { existsSync } from 'node:fs'
+import { rename, rm, rmdir } from 'node:fs/promises'
+import { command } from '../../../../agent/command.ts'
+import { writeDurably } from '../../../../agent/files.ts'
+import { makeFolder } from '../../../../base/system/files.ts'
+import { masterManifests } from '../../../../core/plan/host-node.ts'
+import { nodeConfiguration } from '../../../../kube/kubeadm/cluster-configuration.ts'
+import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
+import { dataFolderIn, type Manifests } from '../../../../kube/kubeadm/static-pod.ts'
+import { componentFolder } from '../../../../kube/settings/component.ts'
+import { standbyFolder } from '../../host/kube-vip.ts'
+import * as paths from '../../host/paths.ts'
+import type { CarriedFile } from '../../manifests/master-files.ts'
+import { deletedWithMaster, masterFiles, nodesAuthority } from '../../manifests/needed-files.ts'
+import { copiedFiles, placeFiles } from '../files.ts'
+import { keepCrossSigned } from '../keys/key-history.ts'
+import { useLocalApiserver } from '../node/endpoint.ts'
+import { type KubeadmInput, kubeadm } from './kubeadm.ts'
+import { standbyKubeVip, startKubeVip, stopKubeVip } from './other-pods.ts'
+import { forgetCluster } from './own-state.ts'
+import { endPod, manifestPath, moveIfThere, ownManifests, writeManifest } from './static-pods.ts'
+
+const workersOwn = (file: string): string => `${file}.before-holdfast`
+
+/** Installs the cluster keys, and generates this host's certificates and kubeconfigs. Starts nothing. */
+export async function prepareMaster({
+  keys,
+  ...input
+}: KubeadmInput & { keys: readonly CarriedFile[] }): Promise<void> {
+  // A spare is not ready without its certificates.
+  await rm(paths.spareManifests, { recursive: true, force: true })
+  // Administrators copy admin.conf to workers.
+  if (!existsSync(paths.kubeadmFile) && !existsSync(manifestPath('kube-apiserver')))
+    for (const file of masterFiles) await moveIfThere(file, workersOwn(file))
+  // Written before the keys, because it marks this host as one that may have them.
+  await writeDurably(paths.kubeadmFile, nodeConfiguration(input.configuration, input.identity))
+  await placeFiles(keys.filter(({ path }) => path !== nodesAuthority || !existsSync(path)))
+  // kubeadm rejects certificates that an earlier attempt issued for other names.
+  if (!existsSync(manifestPath('kube-apiserver')))
+    for (const file of masterFiles) await rm(file, { force: true })
+  for (const phase of [
+    'certs all',
+    'kubeconfig admin',
+    'kubeconfig controller-manager',
+    'kubeconfig scheduler',
+    // On the first master, kube-vip often mounts it.
+    ...(standbyKubeVip().includes('super-admin.conf') ? ['kubeconfig super-admin'] : []),
+  ])
+    await kubeadm(['init', 'phase', ...phase.split(' ')], input)
+  await keepCrossSigned()
+  if (!ownManifests().etcd) await forgetCluster()
+}
+
+const timeInName = (): string => new Date().toISOString().slice(0, 19).replaceAll(/[-:]/g, '').toLowerCase()
+
+/** Moves a member's data into a new directory on the same disk. @returns that directory */
+export async function setAside(dataFolder: string): Promise<string | undefined> {
+  if (!existsSync(`${dataFolder}/member`)) return undefined
+  const folder = `${dataFolder}/set-aside-${timeInName()}`
+  makeFolder(folder)
+  await rename(`${dataFolder}/member`, `${folder}/member`)
+  return folder
+}
+
+/** `kubeadm upgrade` copies the whole data directory, so old data is moved out of it, unless it is a separate disk. */
+export async function keepData(dataFolder: string): Promise<void> {
+  const folder = await setAside(dataFolder)
+  makeFolder(paths.stateFolder)
+  if (folder) await rename(folder, `${paths.stateFolder}/etcd-${timeInName()}`).catch(() => {})
+}
+
+/**
+ * A previous member's data would keep this one from starting. If this host was offline while etcd was rebuilt, that
+ * member is still running, and the apiserver serves its stale data.
+ */
+export async function startMember({ manifest }: { manifest: string }): Promise<void> {
+  await endControlPlane()
+  await rm(paths.spareManifests, { recursive: true, force: true })
+  await keepData(dataFolderIn({ etcd: manifest }))
+  await forgetCluster()
+  await writeManifest('etcd', manifest)
+}
+
+export async function endControlPlane(): Promise<void> {
+  for (const component of masterManifests.toReversed()) await endPod(component)
+  // Last, because kubelet may ignore removed manifests until `endPod` has restarted it.
+  await stopKubeVip()
+  await forgetManifests()
+}
+
+async function forgetManifests(): Promise<void> {
+  const { recoveryManifests, stoppedManifests, manifestWithoutData, originalEtcdManifest } = paths
+  for (const path of [recoveryManifests, stoppedManifests, manifestWithoutData, originalEtcdManifest])
+    await rm(path, { recursive: true, force: true })
+}
+
+/** Never overwrites an existing manifest. */
+export async function startPods({ manifests }: { manifests: Manifests }): Promise<void> {
+  for (const component of masterManifests) {
+    const text = manifests[component]
+    if (text && !existsSync(manifestPath(component))) await writeManifest(component, text)
+  }
+  // The controllers start last.
+  if (existsSync(manifestPath('kube-scheduler'))) await startKubeVip()
+  if (manifests['kube-scheduler']) await useLocalApiserver(ownManifests())
+}
+
+/** Stops everything but etcd, which has to leave its cluster first. */
+export async function endApiserver(): Promise<void> {
+  await stopKubeVip()
+  await Promise.all(
+    masterManifests.filter((component) => component !== 'etcd').map((component) => endPod(component)),
+  )
+}
+
+/**
+ * Removes a master's files, because workers must not hold the cluster keys. The other masters have the same keys.
+ * @param keepsData false if the member's data is only a replica of the others'
+ */
+export async function forgetMaster({ keepsData }: { keepsData: boolean }): Promise<void> {
+  const manifests = ownManifests()
+  const dataFolder = dataFolderIn(manifests)
+  await rm(paths.guardFile, { force: true })
+  await endPod('etcd')
+  if (manifests.etcd) {
+    await (keepsData ? keepData(dataFolder) : rm(`${dataFolder}/member`, { recursive: true, force: true }))
+    await rmdir(dataFolder).catch(() => {})
+  }
+  await forgetManifests()
+  const files = deletedWithMaster(await copiedFiles())
+  // Only empty directories are removed.
+  for (const path of [...files.toSorted().reverse(), inKubernetes('pki/etcd'), inKubernetes(standbyFolder)])
+    await rm(path, { force: true }).catch(() => rmdir(path).catch(() => {}))
+  for (const path of [
+    componentFolder,
+    paths.spareManifests,
+    paths.memberFile,
+    paths.editsFile,
+    paths.originalFolder,
+    paths.copiedList,
+    paths.kubeadmFile,
+  ])
+    await rm(path, { recursive: true, force: true })
+  for (const file of masterFiles) await moveIfThere(workersOwn(file), file)
+  await command('systemctl', ['daemon-reload'])
+}
