@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { resultDocuments } from '../../bench/documents.ts'
 import { jsonSchemas } from '../../src/spec/schema.ts'
+import { actionsPage } from './actions-page.ts'
 import { commandsPage } from './commands-page.ts'
 import { declarationPage } from './declaration-page.ts'
 import { errorsPage } from './errors-page.ts'
@@ -10,6 +11,7 @@ const read = (path: string): string => readFileSync(new URL(`../../${path}`, imp
 
 /** The text of every generated file, by its path in the project. */
 export const generatedFiles = (): Record<string, string> => ({
+  'docs/reference/actions.md': actionsPage(),
   'docs/reference/commands.md': commandsPage(),
   'docs/reference/declaration.md': declarationPage(),
   'docs/reference/errors.md': errorsPage(),

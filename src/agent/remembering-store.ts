@@ -30,6 +30,7 @@ interface Memory {
 /** Every store key contains a slash, so no key can clash with `version`. */
 const memoryFormat = jsonFormat<Memory>(mapOf(object<Stored>({ value: string, revision: number })))
 
+/** @action keep-files */
 export function rememberingStore(store: StateStore, folder: string): RememberingStore {
   const file = join(folder, 'remembered.json')
   let memory: Promise<Memory> | undefined

@@ -104,6 +104,8 @@ export const errorCodes = {
     'no-master': 'no master of a cluster on existing hosts can be reached',
     'balancer-not-ready': 'the load balancer of a cluster on existing hosts does not route to its API',
     'agent-not-installed': 'the agent is not running on an existing host',
+    'certificates-not-renewed':
+      'a CA key is missing, the clock is wrong, or a component failed with the new certificates',
     'certificates-expired': [
       badInput,
       "`host adopt` cannot reach the API because the master's certificates have expired",
@@ -121,6 +123,7 @@ export const errorCodes = {
     'masters-silent': [conflict, 'unreachable masters could keep running with the old data; see `--gone`'],
     'nothing-left': 'no etcd data or backup is left to recover from, or you must choose one with `--from`',
     'recovery-outdated': 'a master or new writes appeared while `recover` ran; run it again',
+    'disk-not-mounted': "a host's etcd disk is not mounted, so its data can be neither read nor replaced",
     'member-not-rebuilt': 'a master cannot use its etcd volume',
     'etcd-copy-broken': 'a copy of the etcd data is unusable; try another one',
     'backup-not-taken': 'the backup failed; the message gives the reason',

@@ -22,7 +22,7 @@ export const waitOption = (description: string, defaultMs: number, shown: string
 
 /** Existing hosts only: nothing else proves that an unreachable master is off. */
 export const goneOption = (): Option =>
-  new Option('--gone <hosts>', 'masters whose disks are lost or erased, separated by commas').argParser(
+  new Option('--gone <hosts>', 'masters whose etcd disks are lost or erased, separated by commas').argParser(
     (text) => text.split(',').filter(Boolean),
   )
 

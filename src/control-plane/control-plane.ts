@@ -1,4 +1,5 @@
 import type { Problem } from '../base/errors.ts'
+import { HoldfastError } from '../base/errors.ts'
 import type { Progress } from '../base/events.ts'
 import type { Host } from '../base/exec/host.ts'
 import type { Provisioner } from '../clouds/cloud.ts'
@@ -257,3 +258,9 @@ export interface RebuildContext {
   /** The operator chose to discard every write since a backup, even if the cluster has quorum. */
   isRollback: boolean
 }
+
+/** The old members may have accepted writes that a recovery's new data lacks. */
+export const recoveryOutdated = (cluster: string, why: string): HoldfastError =>
+  new HoldfastError('recovery-outdated', `The recovery of ${cluster} was stopped, because ${why}`, {
+    remedy: `No data was deleted. Run \`holdfast recover ${cluster} --yes\` without --from: it uses the newest data, or reports that etcd has quorum.`,
+  })

@@ -93,6 +93,7 @@ export function clusterWithDefaults(
       ...(backups === undefined ? {} : { backups: given(backups) }),
       ...(recycleBin && { recycleBin: given(recycleBin) }),
       ...(spec.periodicTrial === undefined ? {} : { periodicTrial: spec.periodicTrial }),
+      ...(spec.agents && { agents: given(spec.agents) }),
       ...settingsIn(spec, CLUSTER_SETTINGS),
       ...cloudFields('fields', {
         ...spec,

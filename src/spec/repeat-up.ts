@@ -92,6 +92,7 @@ const withoutFlags = [
   'backups',
   'charts',
   'etcd',
+  'agents',
   'periodicTrial',
   'podSecurity',
   'recycleBin',

@@ -188,6 +188,19 @@ export const clusterSchema = z
             default: true,
           })
           .optional(),
+        agents: z
+          .strictObject({
+            dryRun: z
+              .boolean()
+              .meta({
+                description:
+                  'Agents only report what they would restart, renew, fail over, fence or replace. They still take backups, and maintain the network and add-ons.',
+                default: false,
+              })
+              .optional(),
+          })
+          .meta({ description: 'How the agents act on their own.' })
+          .optional(),
         dnsZone: text(
           'AWS only: a Route 53 zone that gets a record for the Kubernetes API: `api.dnsName`, by default api.NAME.',
         ).optional(),

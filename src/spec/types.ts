@@ -50,6 +50,8 @@ export interface ClusterSpec<Host extends HostSpec = HostSpec> {
     backups?: BackupsSpec
     /** Whether the coordinating master repeats the smoke test. Default: true; earlier releases reject this field. */
     periodicTrial?: boolean
+    /** Earlier releases reject this field, so it gets no stored default. */
+    agents?: { dryRun?: boolean }
     /** Off if unset. With `enabled: false`, the agents still clean up after it. */
     recycleBin?: { enabled?: boolean; retention?: string }
     aws?: AwsSpec

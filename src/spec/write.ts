@@ -82,6 +82,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
       },
       podSecurity: spec.podSecurity,
       periodicTrial: spec.periodicTrial,
+      agents: spec.agents,
       dnsZone: spec.dnsZone,
       cloudLabels: sorted(spec.cloudLabels),
       addons: {

@@ -86,6 +86,7 @@ export const recycleBin: Addon = {
   serve,
 }
 
+/** @action keep-objects */
 function serve({ api, context, reportWaiting, signal }: Duty): void {
   const declaredRetention = (): string | undefined => binRetentionOf(context.declared().spec)
   const nudge = nudged(reconcile, (reason) => reportWaiting('volumes', reason), signal)

@@ -1,27 +1,26 @@
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { until } from '../../base/until.ts'
-import { certificateInfo } from '../../state/pki/certificates.ts'
+import { type CertificateInfo, certificateInfo } from '../../state/pki/certificates.ts'
 import { folders } from '../context.ts'
 import { readIfThere } from '../files.ts'
 
 const pollIntervalMs = 2_000
 
 /**
- * Sleeps, but wakes up early if the apiserver certificate expires, as after a clock jump, a long suspend or a
- * restore of old files. Load balancers do not verify it, so clients would fail until the next daily check.
+ * Sleeps, but only briefly while the apiserver certificate is invalid, as after a clock jump, a long suspend or a
+ * restore of old files. Load balancers do not verify it, so clients fail until it is renewed.
  */
-export async function sleepUnlessExpired(
+export async function sleepUnlessInvalid(
   timeoutMs: number,
   file = join(folders.pki, 'apiserver.crt'),
 ): Promise<void> {
-  let known = { pem: '', expiresMs: Number.POSITIVE_INFINITY }
-  const isExpired = async (): Promise<boolean> => {
+  let known: { pem: string; info?: CertificateInfo } = { pem: '' }
+  const isInvalid = async (): Promise<boolean> => {
     const pem = (await readIfThere(file)) ?? ''
-    if (pem !== known.pem) known = { pem, expiresMs: certificateInfo(pem).notAfter.getTime() }
-    return known.expiresMs < Date.now()
+    if (pem !== known.pem) known = { pem, info: certificateInfo(pem) }
+    return !!known.info && (new Date() < known.info.notBefore || new Date() > known.info.notAfter)
   }
-  const check = (): Promise<boolean> => isExpired().catch(() => false)
-  // If it is still expired right after a renewal, as with an expired CA, an immediate retry would not help.
-  const wasExpired = await check()
-  await until(async () => !wasExpired && check(), { timeoutMs, everyMs: pollIntervalMs })
+  await sleep(pollIntervalMs)
+  await until(() => isInvalid().catch(() => false), { timeoutMs, everyMs: pollIntervalMs })
 }

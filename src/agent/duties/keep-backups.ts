@@ -20,7 +20,10 @@ const pollIntervalMs = 60_000
 const pollsPerRead = 5
 const pruneEveryMs = 3_600_000
 
-/** While this master coordinates, backs up each etcd cluster that is due and prunes expired backups. */
+/**
+ * While this master coordinates, backs up each etcd cluster that is due and prunes expired backups.
+ * @action prune-backups
+ */
 export async function keepBackups(context: AgentContext, signal: AbortSignal): Promise<void> {
   const { backups } = context.provider
   let taken: Backup[] = []
@@ -52,7 +55,10 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
   context.reportWaiting('backups', undefined)
 }
 
-/** Takes a scheduled backup. @param question the request for the `backup` task, which differs between clouds */
+/**
+ * Takes a scheduled backup. @param question the request for the `backup` task, which differs between clouds
+ * @action prune-backups
+ */
 export async function backUp(etcd: EtcdName, question: object): Promise<void> {
   const answer = await runInTransientUnit('backup', question).catch((error: unknown) => {
     recordEvent('BackupFailed', `could not back up etcd ${etcd}: ${messageOf(error)}`)

@@ -7,6 +7,7 @@ import type { SmokeTestResult } from '../../kube/smoke-test/smoke-test.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { print } from '../program.ts'
 import type { SmokeTestRequest } from '../tasks/smoke-test.ts'
+import { runInTransientUnit } from './keep-backups.ts'
 
 export const smokeTestTickMs = 60_000
 const ticksPerSmokeTest = 5
@@ -33,7 +34,7 @@ interface SmokeTestDependencies {
   api(): Promise<KubeApi>
   declared(): Promise<ClusterSpec>
   /** Runs the `trial` task in a separate process, to keep the agent's memory use low. */
-  run(request: SmokeTestRequest): Promise<unknown>
+  run?(request: SmokeTestRequest): Promise<unknown>
 }
 
 let samples: Sample[] = []
@@ -41,8 +42,15 @@ let samples: Sample[] = []
 /** The result of this master's last smoke test, while it coordinates. */
 export const smokeTestSamples = (): Sample[] => samples
 
-/** Runs the smoke test periodically, rotating through the nodes, and cleans up after interrupted runs. */
-export function smokeTestRunner({ api, declared, run }: SmokeTestDependencies): SmokeTestRunner {
+/**
+ * Runs the smoke test periodically, rotating through the nodes, and cleans up after interrupted runs.
+ * @action prune-backups
+ */
+export function smokeTestRunner({
+  api,
+  declared,
+  run = (request) => runInTransientUnit('trial', request),
+}: SmokeTestDependencies): SmokeTestRunner {
   let ticks = 0
   let from = ''
   /** The last test with all steps. It survives `forget`, so that leader elections cause no additional ones. */

@@ -1,13 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fasterVoter, isSlow, meanSyncMs, type Syncs } from '../../core/quorum/slow-disk.ts'
 import { type EtcdClient, etcdClient } from '../../kube/etcd/client.ts'
+import { gate, type Remedy } from '../actions/gate.ts'
 import { recordEvent } from '../events/record.ts'
 import { tick } from '../tick.ts'
 import { readEtcdClientPki } from './client-pki.ts'
 
 const pollIntervalMs = 3_000
-/** The pause after a leader transfer or an attempt at one, so that leadership does not keep moving. */
-const restMs = 60_000
 
 /**
  * Every write waits for the leader's disk, and etcd keeps a leader as long as its heartbeats arrive. So a leader
@@ -17,14 +16,12 @@ const restMs = 60_000
 export async function leaveSlowDisk(ownUrl: () => string): Promise<never> {
   for (;;) {
     // Other parts of the agent handle a member that is down or restarting.
-    const moved = await watchWhileItLeads(ownUrl).catch(() => undefined)
-    if (moved) recordEvent('EtcdDiskSlow', moved)
-    await sleep(moved ? restMs : pollIntervalMs)
+    await watchWhileItLeads(ownUrl).catch(() => {})
+    await sleep(pollIntervalMs)
   }
 }
 
-/** @returns a description of the transfer, if it attempted one */
-async function watchWhileItLeads(ownUrl: () => string): Promise<string | undefined> {
+async function watchWhileItLeads(ownUrl: () => string): Promise<never> {
   const tls = await readEtcdClientPki()
   const own = etcdClient({ ...tls, endpoints: [ownUrl()] })
   const open = (url: string): EtcdClient =>
@@ -33,8 +30,8 @@ async function watchWhileItLeads(ownUrl: () => string): Promise<string | undefin
     for (let before: Syncs | undefined; ; await tick(pollIntervalMs)) {
       const { memberId, leaderId } = await own.status()
       const now = memberId === leaderId ? await syncsOf(own) : undefined
-      const moved = isSlow(meanSyncMs(before, now)) && (await transferToFasterVoter(own, memberId, open))
-      if (moved) return moved
+      const isSlowHere = isSlow(meanSyncMs(before, now))
+      await gate.attempt('move-leader', isSlowHere ? await findFasterVoter(own, memberId, open) : undefined)
       before = now
     }
   } finally {
@@ -43,11 +40,11 @@ async function watchWhileItLeads(ownUrl: () => string): Promise<string | undefin
 }
 
 /** Measures all voters during the same interval. */
-async function transferToFasterVoter(
+async function findFasterVoter(
   own: EtcdClient,
   ownId: string,
   open: (url: string) => EtcdClient,
-): Promise<string | undefined> {
+): Promise<Remedy | undefined> {
   const { members } = await own.memberList({ linearizable: false })
   const measure = async (client: EtcdClient): Promise<number | undefined> => {
     const before = await syncsOf(client)
@@ -65,11 +62,15 @@ async function transferToFasterVoter(
   const [ownMs, voters] = await Promise.all([measure(own), Promise.all(others)])
   const next = fasterVoter(ownMs, voters)
   if (!next) return undefined
-  const why = `fsync takes ${ownMs?.toFixed(0)} ms here and ${next.meanMs?.toFixed(0)} ms there`
-  return own.moveLeader(next.id).then(
-    () => `transferred etcd leadership to ${next.name}: ${why}`,
-    () => `could not transfer etcd leadership to ${next.name}, although ${why}`,
-  )
+  const reason = `fsync takes ${ownMs?.toFixed(0)} ms here and ${next.meanMs?.toFixed(0)} ms on ${next.name}`
+  return {
+    reason,
+    cause: 'slow disk',
+    async act() {
+      await own.moveLeader(next.id)
+      recordEvent('EtcdDiskSlow', `transferred etcd leadership to ${next.name}: ${reason}`)
+    },
+  }
 }
 
 async function syncsOf(client: EtcdClient): Promise<Syncs | undefined> {

@@ -28,6 +28,11 @@ const severities = {
   ApiserverReady: 'normal',
   ApiserverRestarted: 'warning',
   KubeletRestarted: 'warning',
+  EtcdManifestReturned: 'normal',
+  ApiPortClosed: 'warning',
+  ActionAbandoned: 'warning',
+  ActionSkipped: 'normal',
+  AgentPaused: 'warning',
   CertificatesRenewed: 'normal',
   CoordinatorElected: 'normal',
   DeadNodeDeleted: 'normal',
@@ -104,6 +109,7 @@ export async function loadEvents(): Promise<void> {
   recorded = [...earlier, ...recorded].slice(-eventsPerMachine)
 }
 
+/** @action keep-files */
 export const saveEvents = (events: readonly AgentEvent[]): Promise<unknown> =>
   writeIfChanged(eventsFile, eventsFormat.write({ events: [...events] }))
 

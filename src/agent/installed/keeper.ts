@@ -58,6 +58,7 @@ interface Slot {
 /**
  * Applies `decideObject` to each object: initially, when its manifest changes, and when a watch shows that it was
  * deleted, restored or taken over. It watches only objects with Holdfast's label, and single objects by name.
+ * @action keep-objects
  */
 export function startKeeper(
   { api, reportWaiting, signal, createsOnly }: KeeperOptions,

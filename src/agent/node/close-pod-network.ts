@@ -25,6 +25,7 @@ export const mayConnectPods = (): boolean => !hasFailed
  *
  * If the table cannot be loaded, this removes the CNI file instead and retries. kubelet then still runs the control
  * plane, which needs no pod network.
+ * @action keep-network
  */
 export async function closePodNetwork({
   cluster,

@@ -33,7 +33,10 @@ interface NetworkOptions {
   everyMs?: number
 }
 
-/** Sets up and reconciles the parts of a node's network that need nothing from the API. Each runs independently. */
+/**
+ * Sets up and reconciles the parts of a node's network that need nothing from the API. Each runs independently.
+ * @action keep-network
+ */
 export function keepNetwork(
   context: Pick<AgentContext, 'identity' | 'cluster' | 'reportWaiting'>,
   { routesServices, boot, everyMs = 15_000 }: NetworkOptions,

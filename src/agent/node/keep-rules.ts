@@ -5,6 +5,7 @@ import {
   renderReservedPorts,
   reservedPortsTable,
 } from '../../kube/network/reserved-ports.ts'
+import { type Gate, gate as ownGate } from '../actions/gate.ts'
 import { ctr } from '../command.ts'
 import { print } from '../program.ts'
 import { keptTable, listRules } from './drift.ts'
@@ -14,18 +15,23 @@ const everyMs = 15_000
 /**
  * Reloading a firewall often flushes all of nftables. kube-proxy only writes what has changed, so it may not notice for
  * an hour (`FullSyncPeriod`). It writes everything when it starts.
- * @returns a check that restarts kube-proxy when its rules disappear. If it throws, the next call retries.
+ * @returns a check that restarts kube-proxy when its rules disappear.
  */
 export function kubeProxyKeeper(
   hasRules: () => Promise<boolean>,
   restart: () => Promise<void>,
+  gate: Gate = ownGate,
 ): () => Promise<void> {
   let had = false
+  async function act(): Promise<void> {
+    await restart()
+    had = false
+  }
   return async () => {
     // A listing can race with kube-proxy's own update, so a loss must be seen twice.
     const has = (await hasRules()) || (had && (await hasRules()))
-    if (had && !has) await restart()
-    had = has
+    had ||= has
+    await gate.attempt('restart-kube-proxy', had && !has ? { reason: 'its rules are gone', act } : undefined)
   }
 }
 
@@ -43,7 +49,7 @@ async function hasKubeProxyRules(): Promise<boolean> {
   }
 }
 
-/** kubelet starts it again. */
+/** kubelet starts it again. @action restart-kube-proxy */
 async function restartKubeProxy(): Promise<void> {
   const labels =
     'labels."io.kubernetes.container.name"==kube-proxy,labels."io.kubernetes.pod.namespace"==kube-system'
@@ -57,6 +63,7 @@ async function restartKubeProxy(): Promise<void> {
   }
 }
 
+/** @action keep-network */
 export function keepRules(reservations: () => Promise<Reservation[]>, intervalMs = everyMs): void {
   const keepPorts = keptTable(reservedPortsTable)
   const keepKubeProxy = kubeProxyKeeper(hasKubeProxyRules, restartKubeProxy)

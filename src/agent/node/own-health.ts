@@ -29,7 +29,7 @@ export async function reportOwnHealth(
   }
 }
 
-/** Each call probes every component once, and patches the node if the result has changed. */
+/** Each call probes every component once, and patches the node if the result has changed. @action keep-files */
 export function ownHealth(
   name: string,
   api: () => Promise<Pick<KubeApi, 'patch'>>,

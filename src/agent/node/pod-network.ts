@@ -38,6 +38,7 @@ const pausePerNodeMs = 1
  * Keeps this machine's routes in sync with the nodes. Call `nudge` when they may have changed. The kernel is read
  * whenever something should change and every `pollIntervalMs` (default 30,000), because other programs may change it
  * too. Only differences are written. The route to a deleted Node is kept at least that long.
+ * @action keep-network
  */
 export function keepPodNetwork(
   context: Pick<AgentContext, 'identity' | 'cluster' | 'reportWaiting'>,

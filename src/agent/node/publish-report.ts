@@ -19,7 +19,7 @@ interface Reporter {
   observe(): Promise<Observations>
 }
 
-/** @param text null removes the report */
+/** @param text null removes the report @action keep-files */
 export async function writeReport(kubeconfig: string, node: string, text: string | null): Promise<void> {
   const api = await ownApi(kubeconfig)()
   await api.patch(nodePath(node), { metadata: { annotations: { [reportAnnotation]: text } } })

@@ -1,18 +1,17 @@
-import { messageOf } from '../../base/errors.ts'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { fromKubeconfig, isKubeReason } from '../../kube/api/api.ts'
 import type { Node, Taint } from '../../kube/api/objects.ts'
 import type { MasterFacts } from '../../kube/config/kubeadm-config.ts'
+import { gate } from '../actions/gate.ts'
 import { command } from '../command.ts'
 import { type AgentContext, kubeletConf } from '../context.ts'
 import { nodeFacts } from '../facts.ts'
 import type { Objects } from '../object-watch.ts'
+import { repeat } from '../scheduler.ts'
 import { isStopped } from '../stopped.ts'
-import { tick } from '../tick.ts'
 
 /** Time for a newly started kubelet to register itself. */
 const graceMs = 15_000
-const retryMs = 5_000
 
 export interface OwnNode {
   pollIntervalMs: number
@@ -33,26 +32,19 @@ export async function keepRegistered(
   context: Pick<AgentContext, 'reportWaiting'>,
   node: OwnNode,
 ): Promise<never> {
-  const report = (reason: string | undefined): void => context.reportWaiting('registration', reason)
-  let dueMs = performance.now() + graceMs
-  for (;;) {
-    await tick(node.pollIntervalMs)
+  const startedMs = performance.now()
+  let wasSeen = false
+  const reason = 'this machine has no Node'
+  const act = (): Promise<unknown> => command('systemctl', ['try-restart', 'kubelet'])
+  return repeat(context, 'registration', node.pollIntervalMs, async () => {
     const exists = await node.exists()
-    if (exists) dueMs = 0
-    if (exists !== false || isStopped('kubelet')) report(undefined)
-    else if (performance.now() >= dueMs) {
-      try {
-        if (await node.prepare()) {
-          report('this machine has no Node, so kubelet was restarted to register it')
-          await command('systemctl', ['try-restart', 'kubelet'])
-        }
-        dueMs = performance.now() + 4 * graceMs
-      } catch (error) {
-        report(messageOf(error))
-        dueMs = performance.now() + retryMs
-      }
-    }
-  }
+    if (exists === undefined) return
+    wasSeen ||= exists
+    const isMissing =
+      !exists && !isStopped('kubelet') && (wasSeen || performance.now() - startedMs >= graceMs)
+    await gate.attempt('register-node', isMissing ? { reason, prepare: node.prepare, act } : undefined)
+    if (isMissing) throw new Error(reason)
+  })
 }
 
 /** The Node of a machine whose kubelet has its labels and taints as flags. */

@@ -12,7 +12,7 @@ interface CachingStore extends StateStore {
   wake(): void
 }
 
-/** @param restMs the maximum age of a cached response; 0 disables the cache. */
+/** @param restMs the maximum age of a cached response; 0 disables the cache. @action keep-files */
 export function cachingStore(
   store: StateStore,
   restMs: number,

@@ -14,6 +14,7 @@ import { stopEtcd } from './etcd/process.ts'
 /**
  * Stops the static pods that an operator marked as stopped, one at a time, and reports them. systemd checks the
  * kubelet and containerd marker files itself. Never returns.
+ * @action boot-machine
  */
 export async function keepStopped(context: AgentContext): Promise<never> {
   const ended = new Set<ComponentName>()
@@ -37,7 +38,7 @@ export async function keepStopped(context: AgentContext): Promise<never> {
   })
 }
 
-/** Stops this master's part of the control plane permanently. */
+/** Stops this master's part of the control plane permanently. @action boot-machine */
 export async function stopPermanently(): Promise<void> {
   const marks = new Map<ComponentName, Mark>([
     ['etcd-main', 'stop'],

@@ -1,6 +1,7 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { renewMark } from '../../base/constants.ts'
+import type { DatedCertificate, Validity } from '../../core/repair/renewal.ts'
 import { certificateInfo, isIssuedBy, verifyPair } from '../../state/pki/certificates.ts'
 import { type KubeconfigContext, parseKubeconfig } from '../../state/pki/kubeconfig.ts'
 import { readIfThere } from '../files.ts'
@@ -20,9 +21,12 @@ const kubeconfigs = [
   'scheduler.conf',
 ] as const
 
-/** The time against which expiry is checked. If a renewal was requested, every certificate is due by then. */
-export const renewalTime = async (): Promise<number> =>
-  (await readIfThere(renewMark)) === undefined ? Date.now() : Number.MAX_SAFE_INTEGER
+/** It precedes every CA, so no certificate is due because of its dates. */
+export const ignoringDates = 0
+
+/** The time against which dates are checked. If a renewal was requested, every certificate is due by then. */
+export const renewalTime = async (otherwise = Date.now()): Promise<number> =>
+  (await readIfThere(renewMark)) === undefined ? otherwise : Number.MAX_SAFE_INTEGER
 
 export const endRenewal = (): Promise<void> => rm(renewMark, { force: true })
 
@@ -38,27 +42,61 @@ const renewBeforeMs = 90 * 24 * 3600 * 1000
  * @returns the names of the deleted files
  */
 export async function removeHalfWritten(root: string, now = Date.now()): Promise<string[]> {
-  const pki = join(root, 'pki')
   const removed: string[] = []
-  const remove = async (...paths: string[]): Promise<void> => {
-    await Promise.all(paths.map((path) => rm(path, { force: true })))
-    removed.push(...paths.map((path) => path.slice(root.length + 1)))
-  }
-  const authority = (name: string): Promise<string | undefined> => readIfThere(join(pki, `${name}.crt`))
-  for (const { name, authority: signer } of certificates) {
-    const paths = ['crt', 'key'].map((ending) => join(pki, `${name}.${ending}`))
-    const [certPem, keyPem] = await Promise.all(paths.map(readIfThere))
-    if (certPem === undefined && keyPem === undefined) continue
-    if (!isUsable(certPem, keyPem, await authority(signer), now)) await remove(...paths)
-  }
-  for (const name of kubeconfigs) {
-    const path = join(root, name)
-    const text = await readIfThere(path)
-    if (text === undefined) continue
-    const [certPem, keyPem] = await credentials(path, text)
-    if (!isUsable(certPem, keyPem, await authority('ca'), now)) await remove(path)
+  for (const { files, exists, certPem, keyPem, authorityPem } of await readIssued(root)) {
+    if (!exists || isUsable(certPem, keyPem, authorityPem, now)) continue
+    await Promise.all(files.map((file) => rm(join(root, file), { force: true })))
+    removed.push(...files)
   }
   return removed
+}
+
+interface Issued {
+  /** Relative to /etc/kubernetes. */
+  files: string[]
+  exists: boolean
+  certPem: string | undefined
+  keyPem: string | undefined
+  authorityPem: string | undefined
+}
+
+async function readIssued(root: string): Promise<Issued[]> {
+  const read = (file: string): Promise<string | undefined> => readIfThere(join(root, file))
+  const pairs = certificates.map(async ({ name, authority }): Promise<Issued> => {
+    const files = [`pki/${name}.crt`, `pki/${name}.key`]
+    const [certPem, keyPem, authorityPem] = await Promise.all([...files, `pki/${authority}.crt`].map(read))
+    return { files, exists: (certPem ?? keyPem) !== undefined, certPem, keyPem, authorityPem }
+  })
+  const configs = kubeconfigs.map(async (file): Promise<Issued> => {
+    const [text, authorityPem] = await Promise.all([file, 'pki/ca.crt'].map(read))
+    const [certPem, keyPem] = await credentials(join(root, file), text ?? '')
+    return { files: [file], exists: text !== undefined, certPem, keyPem, authorityPem }
+  })
+  return Promise.all([...pairs, ...configs])
+}
+
+/** kubeadm's certificates on a running master. */
+export const datedFiles = async (root: string): Promise<DatedCertificate[]> =>
+  (await readIssued(root)).flatMap(({ files: [name = ''], exists, certPem, keyPem, authorityPem }) => {
+    if (!authorityPem || (!exists && name === 'super-admin.conf')) return []
+    const isIntact = isUsable(certPem, keyPem, authorityPem, ignoringDates)
+    return dated(name, isIntact ? certPem : undefined, authorityPem, ({ toMs }) => toMs - renewBeforeMs)
+  })
+
+function validityOf(pem: string): Validity {
+  const { notBefore, notAfter } = certificateInfo(pem)
+  return { fromMs: notBefore.getTime(), toMs: notAfter.getTime() }
+}
+
+/** @param certPem undefined if it is damaged */
+export function dated(
+  name: string,
+  certPem: string | undefined,
+  authorityPem: string,
+  dueMs: (validity: Validity) => number,
+): DatedCertificate {
+  const [own, ca] = [validityOf(certPem ?? authorityPem), validityOf(authorityPem)]
+  return { name, ...own, dueMs: dueMs(own), isBroken: !certPem, ca: { ...ca, name: 'the CA' } }
 }
 
 /** Whether a running master has everything it needs. */
@@ -71,7 +109,7 @@ export async function isComplete(root: string): Promise<boolean> {
   return found.every(Boolean)
 }
 
-/** Whether the certificate matches the key, was issued by this CA, and is not about to expire. */
+/** Whether the certificate matches the key, was issued by this CA, and is valid for a while. */
 export function isUsable(
   certPem: string | undefined,
   keyPem: string | undefined,
@@ -79,10 +117,13 @@ export function isUsable(
   now = Date.now(),
 ): boolean {
   if (!certPem || !keyPem || !authorityPem || !verifyPair(certPem, keyPem)) return false
-  return (
-    isIssuedBy(certPem, authorityPem) && certificateInfo(certPem).notAfter.getTime() - now > renewBeforeMs
-  )
+  const certificate = dated('', certPem, authorityPem, ({ toMs }) => toMs - renewBeforeMs)
+  return isIssuedBy(certPem, authorityPem) && !isDue(certificate, now)
 }
+
+/** A clock that precedes the CA is wrong, so it says nothing about the certificate. */
+export const isDue = ({ fromMs, dueMs, ca }: DatedCertificate, now: number): boolean =>
+  now >= ca.fromMs && (now < fromMs || now >= dueMs)
 
 /** When the certificate in a kubeconfig expires, as ISO 8601. It differs for each certificate. */
 export async function expiryOfKubeconfig(path: string): Promise<string> {

@@ -24,13 +24,7 @@ import { manifestOf } from '../static-pod.ts'
 import { isStopped } from '../stopped.ts'
 import { keepServedCertificate, trustAuthorities } from './certificates/authorities.ts'
 import { useRotatingCertificate } from './certificates/rotating-certificate.ts'
-import {
-  endRenewal,
-  expiryOfKubeconfig,
-  isComplete,
-  removeHalfWritten,
-  renewalTime,
-} from './kubeadm-files.ts'
+import { endRenewal, expiryOfKubeconfig, isComplete, removeHalfWritten } from './kubeadm-files.ts'
 
 const kubeadmConfig = '/etc/holdfast/kubeadm.yaml'
 /** kubeadm writes manifests here, so that kubelet does not see them yet. */
@@ -78,7 +72,7 @@ export const kubeadmInit = (phases: ReadonlySet<string>): Promise<string> =>
     `--skip-phases=${allPhases.filter((name) => !phases.has(name)).join(',')}`,
   ])
 
-/** Call before the apiserver starts. */
+/** Call before the apiserver starts. @action keep-files */
 export async function writeApiserverFiles(cluster: ClusterSpec, secretsKeys: SecretsKeys): Promise<void> {
   await mkdir(auditFolder, { recursive: true, mode: 0o700 })
   const files = Object.entries(renderApiserverFiles(cluster, secretsKeys))
@@ -89,6 +83,7 @@ export async function writeApiserverFiles(cluster: ClusterSpec, secretsKeys: Sec
  * Creates this master's certificates, kubeconfigs and kubelet configuration, and starts kubelet.
  * @param beforeStart called once the kubeconfigs exist, unless kubelet was already prepared since the boot.
  * @param adjust applies the declared settings to one of kubeadm's manifests.
+ * @action boot-machine
  */
 export async function startKubelet(
   facts: MasterFacts,
@@ -128,10 +123,11 @@ export const closeKubeletConfig = (): Promise<void> => chmod('/var/lib/kubelet/c
 /**
  * Replaces files that are about to expire or incomplete, while everything runs. The apiserver reloads its
  * certificates (`dynamiccertificates` in Kubernetes); running controllers are restarted.
+ * @action renew-certificates
  */
-export async function renewCertificates(progress: (reason: string) => void): Promise<void> {
+export async function renewCertificates(progress: (reason: string) => void, now: number): Promise<void> {
   await keepServedCertificate()
-  const removed = await removeHalfWritten('/etc/kubernetes', await renewalTime())
+  const removed = await removeHalfWritten('/etc/kubernetes', now)
   reportRemoved(removed, progress)
   await endRenewal()
   if (!(await isComplete('/etc/kubernetes'))) {
@@ -197,6 +193,7 @@ async function startStaticPod(component: string, annotations: Record<string, str
  * Returns when the apiserver is ready, or fails after half a minute, because its manifest may have been removed
  * again. `mayRun` throws if it must not run. It is called before and after writing the manifest, because its result
  * may change.
+ * @action boot-machine
  */
 export async function startApiserver(
   address: string,
@@ -217,6 +214,7 @@ export async function startApiserver(
 /**
  * Starts the two components that need an apiserver; before that they would only waste CPU time. They read their
  * certificate once at startup, so a new certificate restarts them.
+ * @action boot-machine
  */
 export async function startControllers(): Promise<void> {
   await Promise.all(

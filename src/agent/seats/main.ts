@@ -6,7 +6,9 @@ import { portsOfMaster } from '../../kube/network/reserved-ports.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { parseStoredCluster } from '../../state/store/declarations.ts'
 import { keys } from '../../state/store/keys.ts'
+import { gateSettings } from '../actions/gate.ts'
 import { type AgentContext, type Extras, folders } from '../context.ts'
+import { declaredNow } from '../duties/keep-backups.ts'
 import { asCreated } from '../facts.ts'
 import type { InstanceProvider } from '../instance-provider.ts'
 import { closePodNetwork } from '../node/close-pod-network.ts'
@@ -76,6 +78,7 @@ async function start(open: () => Promise<InstanceProvider>, extras: Extras): Pro
     settings,
     reportWaiting: reportAndWake,
   }
+  gateSettings.isDryRun = async () => (await declaredNow(context)).spec.agents?.dryRun ?? false
   void watchFirstStart({ identity, reportWaiting })
   void loadImages(context)
   void loadMasterImages(context)

@@ -6,10 +6,14 @@ import { controllers } from '../../core/quorum/components.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { isReady, type Node } from '../../kube/api/objects.ts'
 import { readinessPath } from '../../kube/balancer/render.ts'
+import { healthUrls } from '../../kube/config/health-urls.ts'
 import { clientUrl } from '../../kube/etcd/member-flags.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { ensureClusterPki, ensureSecretsKeys } from '../../state/pki/cluster-pki.ts'
-import { sleepUnlessExpired } from '../certificates/served-expiry.ts'
+import { disruptionLock, disruptionTermMs } from '../actions/disruption-lock.ts'
+import { gateSettings } from '../actions/gate.ts'
+import { certificateKeeper } from '../certificates/keep-certificates.ts'
+import { sleepUnlessInvalid } from '../certificates/served-expiry.ts'
 import { type AgentContext, adminConf } from '../context.ts'
 import { recentBackups } from '../duties/keep-backups.ts'
 import { leaveSlowDisk } from '../etcd/slow-disk.ts'
@@ -18,7 +22,7 @@ import { recordEvent } from '../events/record.ts'
 import { nodeFacts } from '../facts.ts'
 import { serveMetrics } from '../metrics/serve.ts'
 import { ownApi } from '../node/own-api.ts'
-import { reportOwnHealth } from '../node/own-health.ts'
+import { isHealthy, reportOwnHealth } from '../node/own-health.ts'
 import { keepOwnNode } from '../node/own-node.ts'
 import { observeVoters, publishReport, writeReport } from '../node/publish-report.ts'
 import { declaredNode, keepRegistered } from '../node/registration.ts'
@@ -33,11 +37,12 @@ import { dropSuperAdmin, readMarker } from './duties/cluster-phases.ts'
 import { runDuties } from './duties/duties.ts'
 import { claimSeat } from './etcd/claim.ts'
 import { type EtcdMemberLoop, runEtcdMember } from './etcd/member.ts'
-import { ensureEtcdPki } from './etcd/pki.ts'
+import { type EtcdPki, ensureEtcdPki } from './etcd/pki.ts'
 import { whyNoFirstApiserver } from './etcd/seat.ts'
 import { keepHosts, machinesNow, updateHosts } from './etcd/seat-names.ts'
 import { watchDisks } from './etcd/space.ts'
 import { stopPermanently } from './keep-stopped.ts'
+import { datedFiles, ignoringDates, renewalTime } from './kubeadm-files.ts'
 import {
   renewCertificates,
   startApiserver,
@@ -64,7 +69,7 @@ const maxBackoffMs = 10_000
 const labelRetryMs = 3_000
 const membershipTermMs = 30_000
 const secretsKeysEveryMs = 5 * 60_000
-const certificatesEveryMs = 24 * 3600 * 1000
+const certificatesEveryMs = 5 * 60_000
 
 /** Boots and runs a master. Every part is retried until it succeeds, and keeps running in the background. */
 export async function runMaster(context: AgentContext, onSeat: (seat: string) => void): Promise<void> {
@@ -72,6 +77,8 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
   if (seat === undefined) throw new HoldfastError('identity-missing', 'This master has no seat configured')
   onSeat(seat)
   const { cluster, machineId } = context.identity
+  const works = async () => (await Promise.all(Object.values(healthUrls).map(isHealthy))).every(Boolean)
+  gateSettings.lock = disruptionLock(agentLock(context, 'disruption', disruptionTermMs), works)
   await publishEvents([
     toStore(() => context.provider.store(), cluster, machineId),
     toKubernetes(ownApi(adminConf), machineId),
@@ -117,7 +124,7 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
   await keepTrying(context, 'kubelet', prepare, maxBackoffMs)
   const kubeletSince = performance.now()
   const early = (await isUsingOtherApiservers(context)) ? keepMasterNode(context) : undefined
-  void keepCertificates(context)
+  void certificates.then((etcdPki) => keepCertificates(context, etcdPki))
   void keepSecretsKeys(context)
   const votes = (): void => {
     // An apiserver is useful without `events`, so it does not wait for it.
@@ -202,14 +209,16 @@ async function keepSecretsKeys(context: AgentContext): Promise<never> {
   }
 }
 
-/** Checks kubeadm's certificates now and about daily, with jitter, because a renewal restarts the controllers. */
-async function keepCertificates(context: AgentContext): Promise<never> {
+/** An operator who asks for a renewal or rotates a CA restarts the agent, so the first pass needs no gate. */
+async function keepCertificates(context: AgentContext, etcdPki: EtcdPki): Promise<never> {
   const part = 'kubeadm’s certificates'
-  const renew = () => renewCertificates((reason) => context.reportWaiting(part, reason))
-  for (;;) {
-    await keepTrying(context, part, renew, maxBackoffMs)
-    await sleepUnlessExpired(certificatesEveryMs * (0.5 + Math.random()))
-  }
+  const renew = (now: number) => renewCertificates((reason) => context.reportWaiting(part, reason), now)
+  await keepTrying(context, part, async () => renew(await renewalTime(ignoringDates)), maxBackoffMs)
+  const keep = certificateKeeper({
+    list: async () => [...(await datedFiles('/etc/kubernetes')), ...(await etcdPki.list())],
+    renew: () => etcdPki.renew().then(() => renew(Date.now())),
+  })
+  return repeat(context, part, () => sleepUnlessInvalid(certificatesEveryMs), keep)
 }
 
 /**
@@ -261,7 +270,10 @@ function rememberedStore(context: AgentContext) {
   }
 }
 
-/** kubelet may not set the control-plane label, so this labels each Node that it registers. Never returns. */
+/**
+ * kubelet may not set the control-plane label, so this labels each Node that it registers. Never returns.
+ * @action keep-objects
+ */
 async function keepLabel(
   context: AgentContext,
   api: () => Promise<KubeApi>,

@@ -20,7 +20,10 @@ const maxBackoffMs = 30_000
 /** A script may fail at first because the network is not up yet. */
 const failureThreshold = 3
 
-/** Reads the settings that this machine was created with, and applies the machine-level ones. Retries until done. */
+/**
+ * Reads the settings that this machine was created with, and applies the machine-level ones. Retries until done.
+ * @action boot-machine
+ */
 export async function takeSettings({
   identity,
   store,
@@ -53,7 +56,10 @@ export async function takeSettings({
   }
 }
 
-/** Writes the files that the component needs for its settings, and returns its manifest with them. */
+/**
+ * Writes the files that the component needs for its settings, and returns its manifest with them.
+ * @action keep-files
+ */
 export async function withSettings(
   { settings, cluster }: Pick<AgentContext, 'settings' | 'cluster'>,
   field: ComponentField,

@@ -6,6 +6,7 @@ import { criSocket, kubeletFlags } from '../../kube/config/kubeadm-config.ts'
 import { keys } from '../../state/store/keys.ts'
 import { command } from '../command.ts'
 import { type AgentContext, folders, kubeletConf } from '../context.ts'
+import { publishEvents, toKubernetes } from '../events/publish.ts'
 import { nodeFacts } from '../facts.ts'
 import { readIfThere, writeIfChanged } from '../files.ts'
 import { ownApi } from '../node/own-api.ts'
@@ -45,11 +46,13 @@ export async function runWorker(context: AgentContext): Promise<void> {
       await sleep(pauseMs)
     }
   }
+  await publishEvents([toKubernetes(ownApi(kubeletConf), context.identity.machineId)])
   const { nodes } = keepOwnNode(context, kubeletConf)
   void keepRegistered(context, declaredNode(context, nodes))
   void rejoinWhenExpired(context)
 }
 
+/** @action boot-machine */
 async function joinCluster(context: AgentContext): Promise<void> {
   // kubelet.conf exists before the certificate that it refers to.
   if (existsSync(kubeletPem)) {

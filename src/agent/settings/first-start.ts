@@ -43,6 +43,7 @@ export async function whyCrashing(component: string): Promise<string | undefined
  * Watches a new machine until each of its components has been healthy, and reports those that crash. With declared
  * settings it also reports those that are still starting, because a rolling update must wait until the settings have
  * proven to work.
+ * @action keep-files
  */
 export async function watchFirstStart({
   identity,

@@ -7,7 +7,10 @@ import type { Report } from './protocol.ts'
 
 const attachments = '/apis/storage.k8s.io/v1/volumeattachments'
 
-/** @returns a function to call with the nodes of recently terminated machines. It retries until each Node is gone. */
+/**
+ * @returns a function to call with the nodes of recently terminated machines. It retries until each Node is gone.
+ * @action remove-dead-nodes
+ */
 export function releaseDeadNodes(
   api: () => Promise<KubeApi>,
   reportWaiting: (reason: string | undefined) => void,

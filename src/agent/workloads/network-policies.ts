@@ -21,6 +21,7 @@ const pausePerWork = 5
 /**
  * Enforces NetworkPolicies for this node's pods. Pods and namespaces are watched only while there are policies.
  * @param checkEveryMs how often the tables are checked for drift
+ * @action keep-network
  */
 export function enforceNetworkPolicies(
   { cluster, identity, reportWaiting }: Pick<WorkloadsContext, 'cluster' | 'identity' | 'reportWaiting'>,

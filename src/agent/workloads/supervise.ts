@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { messageOf } from '../../base/errors.ts'
 import { readLines } from '../../base/system/http.ts'
 import { workloadsPart } from '../../state/store/heartbeats.ts'
+import { type Gate, gate as ownGate } from '../actions/gate.ts'
 import { command } from '../command.ts'
 import { writeIfChanged } from '../files.ts'
 import type { WorkloadsContext } from './context.ts'
@@ -30,6 +31,7 @@ interface Supervision {
   socketPath: string
   pollIntervalMs: number
   now(): number
+  gate: Gate
 }
 
 const lossesValidMs = 30_000
@@ -50,19 +52,19 @@ const defaults: Supervision = {
   socketPath: workloadsSocket,
   pollIntervalMs: reportEveryMs,
   now: () => performance.now(),
+  gate: ownGate,
 }
 
 /** Gives the workloads process its orders, passes its reasons on to the heartbeat, and restarts it if it hangs. */
 export function superviseWorkloads(
   { identity, cluster, reportWaiting }: Pick<WorkloadsContext, 'identity' | 'cluster' | 'reportWaiting'>,
-  { control, socketPath, pollIntervalMs, now }: Supervision = defaults,
+  { control, socketPath, pollIntervalMs, now, gate }: Supervision = defaults,
 ): Workloads {
   let orders: Orders | undefined
   let peer: Socket | undefined
   let signs: Signs = { heardMs: 0, isConnected: false, endedMs: [] }
   let report: Report = { waiting: {} }
   let reported: Record<string, string> = {}
-  let startedMs = 0
   let notStarted: string | undefined
 
   function send(): void {
@@ -104,7 +106,6 @@ export function superviseWorkloads(
   }
 
   async function start({ kill = false } = {}): Promise<void> {
-    startedMs = now()
     // This fails if there is no process.
     if (kill) await control.kill().catch(() => {})
     notStarted = await control.start().then(
@@ -114,9 +115,11 @@ export function superviseWorkloads(
   }
 
   function check(): void {
-    // A restart resets the timeout.
-    const { restart } = evaluateHealth({ ...signs, heardMs: Math.max(signs.heardMs, startedMs) }, now())
-    if (restart || notStarted) void start({ kill: restart })
+    const hung = { reason: 'it is not responding', act: () => start({ kill: true }) }
+    const remedy = evaluateHealth(signs, now()).restart ? hung : undefined
+    // The process is reported below either way.
+    gate.attempt('restart-workloads', remedy).catch(() => {})
+    if (notStarted) void start()
     reportChanges()
   }
 

@@ -14,6 +14,9 @@ type AgentReport = Pick<Heartbeat, 'machine' | 'waiting'>
 export const reportedErrors = (reports: readonly AgentReport[], part: string): string[] =>
   reports.flatMap(({ machine, waiting }) => (waiting[part] ? `${machine}: ${waiting[part]}` : []))
 
+export const dryRunNotes = ({ spec }: ClusterSpec): string[] =>
+  spec.agents?.dryRun ? ['`agents.dryRun` is set, so agents only report what they would do'] : []
+
 export interface BackupFacts {
   spec: Pick<ClusterSpec['spec'], 'backups'>
   etcdNames: readonly EtcdName[]

@@ -1,10 +1,9 @@
 import type { FoundCopy } from '../../agent/seats/tasks/recovery.ts'
-import { HoldfastError } from '../../base/errors.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { findNewerCopy } from '../../core/quorum/recovery.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import type { DataCopy, LostEtcd } from '../control-plane.ts'
+import { type DataCopy, type LostEtcd, recoveryOutdated } from '../control-plane.ts'
 import { runTask } from './machine-task.ts'
 
 /** The masters whose copies a plan is based on. */
@@ -51,20 +50,17 @@ export async function refuseOutdatedPlan(
   etcds: readonly LostEtcd[],
 ): Promise<void> {
   if (etcds.length === 0) return
-  const outdated = (why: string): HoldfastError =>
-    new HoldfastError('recovery-outdated', `The recovery of ${cluster} was stopped, because ${why}`, {
-      remedy: `No data was deleted. Run \`holdfast recover ${cluster} --yes\` without --from: it uses the newest data, or reports that etcd has quorum.`,
-    })
   // Its agent is not paused, and it may have brought its data with it.
   const started = (await cloud.observe(cluster)).machines.find(
     ({ id, role, state }) =>
       role === 'master' && state === 'running' && !masters.some((one) => one.id === id),
   )
-  if (started) throw outdated(`master ${started.id} has started in the meantime`)
+  if (started) throw recoveryOutdated(cluster, `master ${started.id} has started in the meantime`)
   const found = (await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))).flat()
   for (const { etcd, genesis, copies } of etcds) {
     const now = found.filter((copy) => isCopyOf(copy, etcd, genesis.uuid))
     const newer = findNewerCopy(copies, now)
-    if (newer) throw outdated(`etcd ${etcd} on ${newer.where} has writes that the new data lacks`)
+    if (newer)
+      throw recoveryOutdated(cluster, `etcd ${etcd} on ${newer.where} has writes that the new data lacks`)
   }
 }

@@ -1,3 +1,5 @@
+import { majority } from '../quorum/majority.ts'
+
 /** Decides which etcd cluster's member list a master or spare follows. */
 
 /** An etcd that responds at the address of a master or spare, with or without quorum. */
@@ -153,4 +155,26 @@ export function conflictingEtcd(
     !serving.some((other) => belongsTo(etcd, other))
   const conflict = running.find((etcd) => !belongsTo(etcd, cluster) && !isRemoved(etcd))
   return conflict && `${conflict.host} and ${cluster.host} run different etcd clusters`
+}
+
+/**
+ * Whether this host's etcd is certainly not a voter of its cluster, so that its apiserver must not serve. One that does
+ * not respond is given the benefit of the doubt.
+ *
+ * Without a cluster to follow, an administrator may be restoring this one. So the host then counts as stray only if it
+ * was a spare, or if it serves on its own while a majority of the masters still runs the old cluster.
+ * @param followed the cluster that this host follows, and whether its member list has a voter for this host
+ */
+export function isStray(
+  { self, masters, memory, running, serving }: Evidence<Membership>,
+  followed: { cluster: Membership; isVoter: boolean } | undefined,
+): boolean {
+  const own = running.find(({ host }) => host === self)
+  if (followed) return !followed.isVoter || (own !== undefined && !belongsTo(own, followed.cluster))
+  if (memory?.isSpare) return true
+  const ownCluster = own && serving.find((cluster) => belongsTo(own, cluster))
+  const others = running.filter(
+    (etcd) => ownCluster && etcd.clusterId === memory?.clusterId && !belongsTo(etcd, ownCluster),
+  )
+  return others.length >= majority(masters)
 }

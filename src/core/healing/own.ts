@@ -1,4 +1,3 @@
-import { advanceClock, type Clock } from '../repair/clocks.ts'
 import { manualChangeIn, type Pool } from './pool.ts'
 
 /** The local state of a master or spare. */
@@ -45,28 +44,4 @@ export function decideOwn(own: OwnState, pool: Pool): OwnStep | undefined {
 function mayStandBy(own: OwnState, pool: Pool): boolean {
   if (!own.hasManifests || !own.hasEveryManifest || own.wasSpare) return false
   return own.etcd === 'outdated' || (own.etcd === 'silent' && !manualChangeIn(pool))
-}
-
-/** How long kubelet or one of its static pods has been unhealthy, and how often kubelet was restarted as a result. */
-export interface Restarts {
-  clock?: Clock | undefined
-  count: number
-}
-
-const maxRestarts = 3
-/** The restart count is reset after the host has been healthy for this long. */
-const stableAfterMs = 10 * 60_000
-
-/**
- * Whether to restart kubelet, which also resets its backoff for crashed containers. The first restart comes after half
- * of `afterMs`, so that it can still prevent a failover. Each further one waits twice as long.
- */
-export function decideRestart(
-  { clock: before, count }: Restarts,
-  { isBroken, isPaused }: Record<'isBroken' | 'isPaused', boolean>,
-  { elapsedMs, afterMs }: Record<'elapsedMs' | 'afterMs', number>,
-): { restarts: Restarts; isDue: boolean } {
-  const clock = advanceClock(isPaused ? undefined : before, isBroken, String(count), elapsedMs)
-  const isDue = isBroken && count < maxRestarts && clock.countedMs >= (afterMs / 2) * 2 ** count
-  return { restarts: { clock, count: clock.healthyMs >= stableAfterMs ? 0 : count + Number(isDue) }, isDue }
 }

@@ -62,6 +62,8 @@ export interface Pool {
   stranger?: string | undefined
   /** Describes an etcd on one of the hosts that belongs to another cluster. */
   rival?: string | undefined
+  /** etcd rejects writes, so reports are out of date and no decision can be recorded. */
+  isFull?: boolean
   record: HealingRecord
 }
 
@@ -147,5 +149,6 @@ export function manualChangeIn(pool: Pool): string | undefined {
  */
 export function whyHeld(pool: Pool): string | undefined {
   const alone = votersIn(pool).length < 2 ? 'etcd has only one voter' : undefined
-  return mixedVersionsIn(pool) ?? pool.rival ?? manualChangeIn(pool) ?? alone
+  const full = pool.isFull ? 'etcd is full' : undefined
+  return mixedVersionsIn(pool) ?? pool.rival ?? manualChangeIn(pool) ?? alone ?? full
 }

@@ -21,6 +21,8 @@ export function warningsAbout(
   situation: Pool & PoolWatch & { self: string; afterMs: number },
 ): HealingNote[] {
   const { self, rival, masters } = situation
+  const full = 'etcd is full, so healing and fencing only finish what they have begun'
+  if (situation.isFull) return [{ host: self, text: full, needsOperator: true }]
   const voters = votersIn(situation).length
   const ofSpares = sparesIn(situation).flatMap((host) => {
     const why = whyNoSpare(situation, host)

@@ -189,7 +189,7 @@ export function planConversion(
       action: 'renew-certificates',
       nodes: named(expiring),
       where: `certificates on ${listed(expiring)}`,
-      reason: 'they expire within 30 days',
+      reason: 'they expire within 30 days, or are not valid yet',
     })
   if (steps.length > 0 && balancer?.kind === 'external')
     add({

@@ -33,6 +33,7 @@ const reserveBytes = 64 * 2 ** 20
 /**
  * Defragmenting writes a second copy of the live data, and etcd does not report free disk space. So each master tells
  * the coordinating master through etcd if that copy would not fit.
+ * @action keep-files
  */
 export async function publishDiskSpace(own: EtcdClient, machine: string, freeBytes: number): Promise<void> {
   const { memberId, dbSizeInUseBytes } = await own.status()
@@ -41,19 +42,12 @@ export async function publishDiskSpace(own: EtcdClient, machine: string, freeByt
   if ((await own.get(key))?.value !== wanted) await (wanted ? own.put(key, wanted) : own.delete(key))
 }
 
-/** The last failed attempts to free space. */
+/** Set when live data alone fills the quota. Another attempt is useless until one of the two has changed. */
 export interface LastAttempt {
-  /** These three are set when live data alone fills the quota. */
   revision?: number
   quotaBytes?: number
   reason?: string
-  /** Consecutive failed defragmentations, by member ID. */
-  failures?: Record<string, { count: number; atMs: number; reason: string }>
 }
-
-/** A full etcd rejects writes, so it is retried sooner. */
-const backoffMs = (failures: number, isFull: boolean): number =>
-  60_000 * (isFull ? Math.min(2 ** failures, 15) : Math.min(15 * 2 ** failures, 24 * 60))
 
 interface AgentOptions {
   autoDefrag?: boolean | undefined
@@ -61,74 +55,118 @@ interface AgentOptions {
   report(what: string): void
 }
 
+type Member = Awaited<ReturnType<typeof reachableAmong>>[number]
+
+export interface SpaceFindings {
+  /** Why etcd stays full, or why a member is not defragmented. */
+  obstacle?: string | undefined
+  /** Undefined unless it can help. `act` throws if a member fails, after it has tried the others. */
+  remedy?: { reason: string; cause: string; isUrgent: boolean; act(): Promise<void> } | undefined
+}
+
 /**
- * Defragments the members that need it. Once a database reaches the quota, etcd rejects writes until the alarm is
- * disarmed. In that case, this compacts old revisions first.
- * @param last defragmenting blocks a member, so errors back off, and a useless attempt waits for other data or quota
+ * Finds the members to defragment. Once a database reaches the quota, etcd rejects writes until the alarm is
+ * disarmed. In that case, the remedy compacts old revisions first. Changes nothing.
  * @param agent omitted by a restore, whose data says nothing about the current disks
- * @returns why etcd is still full, or why a member is not defragmented
  */
-export async function freeSpace(
+export async function findWastedSpace(
   clients: readonly EtcdClient[],
   quotaBytes: number,
-  last: LastAttempt = {},
+  last: LastAttempt,
   agent?: AgentOptions,
-): Promise<string | undefined> {
+): Promise<SpaceFindings> {
   const answering = await reachableAmong(clients)
   const leader = answering.find(({ leads }) => leads)
-  if (!leader) return undefined
+  if (!leader) return {}
   const alarms = (await leader.client.alarms()).filter(({ type }) => type === 'NOSPACE')
   const isFull = alarms.length > 0
-  if (isFull && last.revision === leader.revision && last.quotaBytes === quotaBytes) return last.reason
-  if (isFull)
-    await leader.client.compact(leader.revision, { physical: true }).catch((error: unknown) => {
+  if (isFull && last.revision === leader.revision && last.quotaBytes === quotaBytes)
+    return { obstacle: last.reason }
+  // Only a deletion changes the revision of a full etcd.
+  const full = { reason: 'it is full', cause: `${leader.revision} ${quotaBytes}`, isUrgent: true }
+  const compact = (): Promise<void> =>
+    leader.client.compact(leader.revision, { physical: true }).catch((error: unknown) => {
       if (!(error instanceof EtcdError && error.kind === 'compacted')) throw error
     })
-  if (agent?.autoDefrag === false)
-    return isFull
-      ? 'writes are rejected, and etcd.autoDefrag is false. Run `holdfast etcd defrag`'
-      : undefined
+  if (agent?.autoDefrag === false) {
+    const reason = 'writes are rejected, and etcd.autoDefrag is false. Run `holdfast etcd defrag`'
+    const act = async (): Promise<void> => {
+      await compact()
+      Object.assign(last, { revision: leader.revision, quotaBytes, reason })
+    }
+    return isFull ? { obstacle: reason, remedy: { ...full, act } } : {}
+  }
   const { members } = await leader.client.memberList()
   const due = toDefragment(answering, { members: members.length, isFull })
-  last.failures ??= {}
-  const { failures } = last
-  const obstacles = await Promise.all(
-    due.map(async ({ memberId }) => {
-      const failure = failures[memberId]
-      if (failure && performance.now() - failure.atMs < backoffMs(failure.count, isFull))
-        return failure.reason
-      const lowDisk = agent && (await leader.client.get(lowDiskKey(memberId)))
-      return lowDisk && `${lowDisk.value} has too little free disk space to defragment its member`
-    }),
+  const lowDisks = await Promise.all(
+    due.map(({ memberId }) => agent && leader.client.get(lowDiskKey(memberId))),
   )
-  const obstacle = obstacles.find(Boolean)
+  const machine = lowDisks.find(Boolean)?.value
+  const obstacle = machine && `${machine} has too little free disk space to defragment its member`
   // One full member would raise the alarm again, so blocking the others gains nothing.
-  if (isFull && obstacle) return `writes are rejected: ${obstacle}`
+  if (isFull && obstacle) return { obstacle: `writes are rejected: ${obstacle}` }
   // A member with a full or failing disk must not become the leader.
-  const follower = answering.find((one) => !one.leads && !obstacles[due.indexOf(one)])
-  const ready = due.filter(({ leads }, at) => !obstacles[at] && (isFull || !leads || follower))
-  for (const { client, leads, memberId, sizeBytes } of ready) {
-    if (!isFull && (await reachableAmong(clients)).length < members.length) return undefined
-    // Defragmenting the leader would block writes. If leadership has already moved, this throws; the next call resumes.
-    if (!isFull && leads && follower) await client.moveLeader(follower.memberId)
-    await client.defragment(timeLimitMs(sizeBytes)).catch((error: unknown) => {
-      const reason = `defragmenting member ${memberId} failed: ${messageOf(error)}`
-      failures[memberId] = { count: (failures[memberId]?.count ?? 0) + 1, atMs: performance.now(), reason }
-      throw error
-    })
-    delete failures[memberId]
+  const followers = answering.filter((one) => !one.leads && !lowDisks[due.indexOf(one)])
+  const ready = due.filter(({ leads }, at) => !lowDisks[at] && (isFull || !leads || followers.length > 0))
+  const why = isFull ? 'it was full' : 'much of its database was unused'
+
+  async function defragment({ client, memberId, sizeBytes }: Member): Promise<number> {
+    await client.defragment(timeLimitMs(sizeBytes))
     const { dbSizeBytes } = await client.status()
-    const why = isFull ? 'it was full' : 'much of its database was unused'
     agent?.report(
       `defragmented member ${memberId} from ${mebibytes(sizeBytes)} to ${mebibytes(dbSizeBytes)} MiB: ${why}`,
     )
-    if (isFull && isNearlyFull(dbSizeBytes, quotaBytes)) {
-      const [size, quota] = [dbSizeBytes, quotaBytes].map(mebibytes)
-      Object.assign(last, { revision: leader.revision, quotaBytes })
-      last.reason = `writes are rejected: ${size} of ${quota} MiB are in use. Delete objects, or raise the quota`
-      return last.reason
-    }
+    return dbSizeBytes
   }
-  for (const alarm of alarms) await leader.client.disarm(alarm)
-  return obstacle
+
+  const shrink = async (): Promise<void> => {
+    const failures = new Map<Member, string>()
+    for (const member of ready) {
+      const follower = followers.find((one) => !failures.has(one))
+      if (!follower || (await reachableAmong(clients)).length < members.length) break
+      // Defragmenting the leader would block writes.
+      if (member.leads) await member.client.moveLeader(follower.memberId)
+      await defragment(member).catch((error: unknown) =>
+        failures.set(member, `member ${member.memberId}: ${messageOf(error)}`),
+      )
+    }
+    if (failures.size > 0) throw new Error([...failures.values()].join('; '))
+  }
+
+  const unblock = async (): Promise<void> => {
+    await compact()
+    for (const member of ready) {
+      const sizeBytes = await defragment(member)
+      if (!isNearlyFull(sizeBytes, quotaBytes)) continue
+      const [size, quota] = [sizeBytes, quotaBytes].map(mebibytes)
+      const reason = `writes are rejected: ${size} of ${quota} MiB are in use. Delete objects, or raise the quota`
+      return void Object.assign(last, { revision: leader.revision, quotaBytes, reason })
+    }
+    for (const alarm of alarms) await leader.client.disarm(alarm)
+  }
+
+  if (ready.length === 0) return { obstacle }
+  if (isFull) return { remedy: { ...full, act: unblock } }
+  // A member that keeps failing is tried again once it has doubled.
+  const sizes = ready.map(({ memberId, sizeBytes }) => `${memberId} ${Math.floor(Math.log2(sizeBytes))}`)
+  return {
+    obstacle,
+    remedy: {
+      reason: 'much of its database is unused',
+      cause: sizes.sort().join(),
+      isUrgent: false,
+      act: shrink,
+    },
+  }
+}
+
+/** Frees space once. @returns why etcd is still full */
+export async function freeSpace(
+  clients: readonly EtcdClient[],
+  quotaBytes: number,
+): Promise<string | undefined> {
+  const last: LastAttempt = {}
+  const { obstacle, remedy } = await findWastedSpace(clients, quotaBytes, last)
+  await remedy?.act()
+  return last.reason ?? obstacle
 }

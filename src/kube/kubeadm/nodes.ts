@@ -73,6 +73,7 @@ export const relabelNode = (api: KubeApi, name: string, isMaster: boolean): Prom
 /**
  * Removes the label and mirror pods from an old master, whose kubelet may be down. `kubeadm upgrade` fails if a master
  * is NotReady, and discovers etcd members through those pods.
+ * @action fail-over
  */
 export async function demoteNode(api: KubeApi, name: string): Promise<void> {
   const mirrorPod = (component: string): string => `/api/v1/namespaces/kube-system/pods/${component}-${name}`

@@ -1,4 +1,4 @@
-import { repairDuty, repairPart } from '../../state/store/heartbeats.ts'
+import { repairDuty, repairPart, stuckPart } from '../../state/store/heartbeats.ts'
 import { repairReasons } from './names.ts'
 
 interface AlertedCluster {
@@ -128,6 +128,15 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
       for: '30m',
       summary: 'Repairs have made no progress for half an hour ({{ $labels.part }}).',
       section: 'a-machine-is-running-but-unhealthy',
+    },
+    {
+      alert: 'HoldfastAgentNeedsOperator',
+      severity: 'warning',
+      expr: `max by (instance, part) (holdfast_agent_waiting{${own},part=~"${stuckPart('.+')}"})`,
+      for: '1m',
+      summary:
+        'The agent on {{ $labels.instance }} has given up, or has been paused for an hour ({{ $labels.part }}).',
+      section: 'an-agent-has-given-up',
     },
     {
       // The smoke test runs every five minutes, so one or two failures do not fire this alert.

@@ -234,7 +234,7 @@ async function readEntry(
   if (!renewsCertificates) {
     throw new HoldfastError(
       'certificates-expired',
-      `On ${host.name}, these certificates have expired: ${expired.join(', ')}`,
+      `On ${host.name}, these certificates have expired or are not valid yet: ${expired.join(', ')}`,
       {
         remedy:
           'Add --renew-certificates. It renews them, and restarts the apiserver, the controller-manager and the scheduler.',

@@ -123,3 +123,9 @@ export function inUnits(ms: number): string {
 
 /** The part of `waiting` that reports a duplicate static pod manifest on a master. */
 export const copiesPart = 'manifests'
+
+/** The part of `waiting` that reports an automatic action that was given up, or a pause of over an hour. */
+export const stuckPart = (action: string): string => `automatic ${action}`
+
+/** The part of `waiting` that reports an action that a dry run skips. */
+export const dryRunPart = (action: string): string => `dry run of ${action}`

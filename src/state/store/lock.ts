@@ -38,7 +38,10 @@ export interface StoreLock {
   acquire(): Promise<LockOutcome>
 }
 
-export function openLock(store: StateStore, key: string, options: LockOptions): StoreLock {
+/** What a lock needs of a store. */
+export type LockStore = Pick<StateStore, 'get' | 'put' | 'delete'>
+
+export function openLock(store: LockStore, key: string, options: LockOptions): StoreLock {
   const { holder, termMs, stateOf = async () => 'unknown', nowMs = () => performance.now() } = options
   let watched = { revision: 0, sinceMs: 0 }
 
@@ -72,7 +75,7 @@ export function openLock(store: StateStore, key: string, options: LockOptions): 
   return { acquire }
 }
 
-function heldLock(store: StateStore, key: string, record: string): HeldLock {
+function heldLock(store: LockStore, key: string, record: string): HeldLock {
   /** Changes our own record, whatever its revision is now. Returns false if there is another one, or none. */
   const change = async (act: (condition: { ifRevision: number }) => Promise<unknown>): Promise<boolean> => {
     for (;;) {

@@ -3,12 +3,19 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { expiryOfKubeconfig, isComplete, removeHalfWritten } from '../../../src/agent/seats/kubeadm-files.ts'
+import {
+  datedFiles,
+  expiryOfKubeconfig,
+  isComplete,
+  removeHalfWritten,
+} from '../../../src/agent/seats/kubeadm-files.ts'
+import { decideRenewal } from '../../../src/core/repair/renewal.ts'
 import {
   type CertificatePair,
   createAuthority,
   issueCertificate,
 } from '../../../src/state/pki/certificates.ts'
+import { redated } from '../../e2e/support/redate.ts'
 
 let ca: CertificatePair
 let other: CertificatePair
@@ -57,6 +64,15 @@ describe('before kubeadm runs', () => {
   test('what is whole stays, and what is missing is no matter', async () => {
     expect(await removeHalfWritten(root)).toEqual([])
     expect(readdirSync(join(root, 'pki'))).toHaveLength(8)
+  })
+
+  test('one that is not valid yet goes, unless the clock also precedes the CA', async () => {
+    const dayMs = 86_400_000
+    write('pki/apiserver.crt', await redated(first.certPem, ca.keyPem, 30))
+
+    expect(await removeHalfWritten(root, Date.now() - 10 * dayMs)).toEqual([])
+    expect(decideRenewal(await datedFiles(root), Date.now()).renewal.names).toContain('pki/apiserver.crt')
+    expect(await removeHalfWritten(root)).toEqual(['pki/apiserver.crt', 'pki/apiserver.key'])
   })
 
   test.each([

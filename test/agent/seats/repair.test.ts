@@ -18,6 +18,7 @@ import { heartbeatFormat } from '../../../src/state/store/heartbeats.ts'
 import { keys } from '../../../src/state/store/keys.ts'
 import { openMemoryStore } from '../../../src/state/store/memory.ts'
 import type { StateStore } from '../../../src/state/store/store.ts'
+import { testGate } from '../actions/test-gate.ts'
 
 const node = (name: string, status: string, message = ''): Node => ({
   metadata: { name },
@@ -109,6 +110,7 @@ async function cluster(networking = 'vxlan') {
       {
         monotonicMs: () => world.monotonicMs,
         wallMs: () => world.wallMs,
+        gate: testGate({ isDryRun: async () => world.isDryRun ?? false }).gate,
         record: (reason, message) => {
           const at = new Date(world.wallMs).toISOString()
           world.events = withEvent(world.events, { at, reason, message, severity: 'warning' })
@@ -155,6 +157,19 @@ test('a worker is announced, restarted, and replaced by the next coordinating ma
 
   expect(world.done).toEqual(['restart w', 'terminate w'])
   expect(reasons(world)).toEqual(['MachineRestarted', 'MachineReplaced'])
+})
+
+test('a dry run restarts nothing, and the repair follows once it has ended', async () => {
+  const { world, pass } = await cluster()
+  Object.assign(world, { isDryRun: true })
+  world.nodes.set('w', node('w', 'Unknown'))
+
+  await pass(600)
+  expect(world.done).toEqual([])
+  Object.assign(world, { isDryRun: false })
+  await pass(10)
+
+  expect(world.done).toEqual(['restart w'])
 })
 
 const onWorker = { matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['w'] }] }

@@ -8,6 +8,7 @@ import type { WorkloadsContext } from '../../../src/agent/workloads/context.ts'
 import { linkToAgent } from '../../../src/agent/workloads/link.ts'
 import { lineOf, type Orders } from '../../../src/agent/workloads/protocol.ts'
 import { evaluateHealth, type Signs, superviseWorkloads } from '../../../src/agent/workloads/supervise.ts'
+import { testGate } from '../actions/test-gate.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'hf-workloads-'))
 afterAll(() => rmSync(folder, { recursive: true }))
@@ -32,6 +33,7 @@ function agent(name: string, start = async (): Promise<void> => {}) {
     socketPath,
     pollIntervalMs: 10,
     now: () => clock.ms,
+    gate: testGate({}, clock).gate,
   })
   return { workloads, said, done, clock, socketPath }
 }

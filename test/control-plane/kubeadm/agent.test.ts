@@ -1,9 +1,5 @@
 import { expect, test } from 'vitest'
-import {
-  afterProbe,
-  limitsIn,
-  needsRestart,
-} from '../../../src/control-plane/kubeadm/agent/master/liveness.ts'
+import { limitsIn, listensOnLoopback } from '../../../src/control-plane/kubeadm/agent/master/liveness.ts'
 import { isComponent } from '../../../src/control-plane/kubeadm/agent/master/static-pods.ts'
 import { settingsFor } from '../../../src/control-plane/kubeadm/host/agent-settings.ts'
 import { isSameSettings } from '../../../src/control-plane/kubeadm/host/settings.ts'
@@ -65,21 +61,18 @@ test('undoing removes a dead member first, so that the quorum stays', () => {
 })
 
 test.each([
-  ['+-------', false],
-  ['+--------', true],
-  ['+-------+-------', false],
-  ['-'.repeat(23), false],
-  ['-'.repeat(24), true],
-])('after the probes %s, the apiserver is restarted: %s', (probes, expected) => {
-  const results = [...probes].map((probe) => probe === '+')
+  ['*:6443', 7, true],
+  ['0.0.0.0:6443', 7, true],
+  ['10.0.0.1:6443', 7, false],
+  ['*:6443', 77, false],
+])('a probe on loopback reaches the socket %s of process %s: %s', (address, pid, expected) => {
+  const sockets = `LISTEN 0      4096   ${address} *:* users:(("kube-apiserver",pid=${pid},fd=3))\n`
 
-  expect(
-    needsRestart(results.reduce(afterProbe, { hasStarted: false, failures: 0 }), limitsIn(pristine)),
-  ).toBe(expected)
+  expect(listensOnLoopback(sockets, 7)).toBe(expected)
 })
 
 test('an apiserver gets as long to start as its manifest says', () => {
   const patient = pristine['kube-apiserver'].replace('failureThreshold: 24', 'failureThreshold: 90')
 
-  expect(limitsIn({ 'kube-apiserver': patient })).toEqual({ started: 8, starting: 90 })
+  expect(limitsIn({ 'kube-apiserver': patient })).toEqual({ startedMs: 80_000, startingMs: 900_000 })
 })

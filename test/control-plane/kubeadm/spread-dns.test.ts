@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
 import { dnsSpreader } from '../../../src/control-plane/kubeadm/agent/master/installed.ts'
+import { testGate } from '../../agent/actions/test-gate.ts'
 
 const status = { conditions: [{ type: 'Ready', status: 'True' }] }
 
 test('one pod of CoreDNS is evicted each time that a node is added while they share one', async () => {
-  const spread = dnsSpreader()
+  const spread = dnsSpreader(testGate().gate)
   /** @param places of the pods @returns whether one was evicted */
   async function evicts(places: string, nodes: number, taints = []): Promise<boolean> {
     let isEvicted = false

@@ -3,15 +3,8 @@ import { describe, expect, test } from 'vitest'
 import { decideOwn } from '../../../src/core/healing/own.ts'
 import { emptyRecord, type PoolMember } from '../../../src/core/healing/pool.ts'
 import { storiesIn } from '../../control-plane/kubeadm/healing/story.ts'
-import { playRestarts } from './restarts.ts'
 
 const casesIn = (file: string) => storiesIn(join(import.meta.dirname, 'testdata', file))
-
-describe('kubelet', () => {
-  test.each(casesIn('restarts.txt'))('$title', ({ lines }) => {
-    expect(playRestarts(lines)).toEqual(lines)
-  })
-})
 
 function ownStep(line: string): string {
   const [situation = ''] = line.split(' -> ')

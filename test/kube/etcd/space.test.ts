@@ -1,13 +1,13 @@
-import { expect, onTestFinished, test, vi } from 'vitest'
-import { freeSpace } from '../../../src/kube/etcd/space.ts'
+import { expect, test } from 'vitest'
+import { spaceKeeper } from '../../../src/agent/etcd/keep-space.ts'
+import { testGate } from '../../agent/actions/test-gate.ts'
 
 /** Runs once a minute on three fragmented members, of which `b` fails. @returns the minutes of each one's attempts */
 async function attemptsWithin(
   minutes: number,
   { isFull = false, lowDisk = 'none', autoDefrag = true, newLeaders = [] as string[] } = {},
 ) {
-  vi.useFakeTimers({ toFake: ['performance'] })
-  onTestFinished(() => void vi.useRealTimers())
+  const { gate, clock } = testGate()
   const attempts = { a: [], b: [], c: [] }
   const clients = Object.entries(attempts).map(([memberId, own]) => {
     let dbSizeBytes = 1e9
@@ -17,28 +17,29 @@ async function attemptsWithin(
       memberList: async () => ({ members: Object.keys(attempts) }),
       get: async (key: string) => (key.endsWith(`/${lowDisk}`) ? { value: lowDisk } : undefined),
       async compact() {},
+      close() {},
       moveLeader: async (to: string) => void newLeaders.push(to),
       async defragment() {
-        own.push(performance.now() / 60_000)
+        own.push(clock.ms / 60_000)
         if (memberId === 'b') throw new Error('input/output error')
         dbSizeBytes = 1e8
       },
     }
   })
-  const last = {}
+  const keep = spaceKeeper('main', gate)
   for (let minute = 0; minute < minutes; minute++) {
-    await freeSpace(clients as never, 2e9, last, { autoDefrag, report() {} }).catch(() => {})
-    vi.advanceTimersByTime(60_000)
+    await keep(clients as never, { quotaBytes: 2e9, autoDefrag }).catch(() => {})
+    clock.ms += 60_000
   }
   return attempts
 }
 
-test('a failing member backs off, and does not hold up the others', async () => {
-  expect(await attemptsWithin(300)).toEqual({ a: [1], b: [0, 30, 90, 210], c: [1] })
+test('a failing member is given up, and does not hold up the others', async () => {
+  expect(await attemptsWithin(300)).toEqual({ a: [0], b: [0, 1, 2, 4], c: [0] })
 })
 
-test('a full etcd is retried sooner', async () => {
-  expect((await attemptsWithin(45, { isFull: true })).b).toEqual([0, 2, 6, 14, 29, 44])
+test('a full etcd is given up too', async () => {
+  expect((await attemptsWithin(45, { isFull: true })).b).toEqual([0, 1, 3])
 })
 
 test('a member without disk space is skipped', async () => {

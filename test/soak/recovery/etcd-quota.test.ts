@@ -3,9 +3,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { spaceKeeper } from '../../../src/agent/etcd/keep-space.ts'
 import { type EtcdClient, etcdClient } from '../../../src/kube/etcd/client.ts'
 import { freeSpace, publishDiskSpace } from '../../../src/kube/etcd/space.ts'
 import { createAuthority, issueCertificate } from '../../../src/state/pki/certificates.ts'
+import { testGate } from '../../agent/actions/test-gate.ts'
 import { etcdBinaries, freePort, killChild } from '../../e2e/support/etcd.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
@@ -70,16 +72,26 @@ test('an etcd that is full of old revisions takes writes again, although another
   expect(await client.alarms()).toEqual([])
 })
 
+/** One agent's rounds, a minute apart. Each returns what it reports. */
+function keeper() {
+  const { gate, clock } = testGate()
+  const keep = spaceKeeper('main', gate)
+  return (clients: EtcdClient[], quota: number, autoDefrag = true) => {
+    clock.ms += 60_000
+    const kept = clients.map((one) => ({ ...one, close() {} }))
+    return keep(kept, { quotaBytes: quota, autoDefrag }).catch((error) => error.message)
+  }
+}
+
 test('an agent waits while defragmentation is off or the disk is too full', async () => {
-  const agent = { report() {} }
   await publishDiskSpace(client, 'master-a', 2 ** 20)
   await expect(fill(() => 'same')).rejects.toMatchObject({ kind: 'no-space' })
 
-  expect(await freeSpace([client], quotaBytes, {}, agent)).toContain('master-a')
+  expect(await keeper()([client], quotaBytes)).toContain('master-a')
   await publishDiskSpace(client, 'master-a', 2 ** 30)
-  expect(await freeSpace([client], quotaBytes, {}, { ...agent, autoDefrag: false })).toContain('autoDefrag')
+  expect(await keeper()([client], quotaBytes, false)).toContain('autoDefrag')
   expect(await client.alarms()).toHaveLength(1)
-  expect(await freeSpace([client], quotaBytes, {}, agent)).toBeUndefined()
+  expect(await keeper()([client], quotaBytes)).toBeUndefined()
 
   await client.put('after', 'yes')
 })
@@ -88,17 +100,17 @@ test('one that is full of data says so, and takes writes again once some of it i
   await expect(fill((index) => `key-${index}`)).rejects.toMatchObject({ kind: 'no-space' })
 
   // Defragmenting shrinks the file, so more than half of the quota counts as full.
-  const last = {}
-  expect(await freeSpace([client], quotaBytes / 2, last)).toContain('writes are rejected')
+  const keep = keeper()
+  expect(await keep([client], quotaBytes / 2)).toContain('writes are rejected')
   const unpaused = { ...client, defragment: () => Promise.reject(new Error('nothing was deleted since')) }
-  expect(await freeSpace([unpaused], quotaBytes / 2, last)).toContain('writes are rejected')
+  expect(await keep([unpaused], quotaBytes / 2)).toContain('writes are rejected')
   await expect(client.put('still', 'full')).rejects.toMatchObject({ kind: 'no-space' })
   // Backups rely on it: for the revision of a compaction, only this question gets a fresh hash.
   const { hashRevision, compactRevision } = await client.hashKv(0)
   expect(compactRevision).toBe(hashRevision)
   expect((await client.hashKv(hashRevision)).compactRevision).toBeLessThan(hashRevision)
   await client.delete('key-', { prefix: true })
-  expect(await freeSpace([client], quotaBytes, last)).toBeUndefined()
+  expect(await keep([client], quotaBytes)).toBeUndefined()
 
   await client.put('after', 'yes')
 })

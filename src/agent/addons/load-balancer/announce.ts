@@ -27,7 +27,10 @@ interface EndpointSlice extends KubeObject {
 
 const serviceLabel = 'kubernetes.io/service-name'
 
-/** Keeps the addresses that this machine announces on its network interface. Runs on every machine; never returns. */
+/**
+ * Keeps the addresses that this machine announces on its network interface. Runs on every machine; never returns.
+ * @action keep-network
+ */
 export async function announceAddresses(
   context: WorkloadsContext,
   api: () => Promise<KubeApi>,

@@ -27,7 +27,10 @@ type Pool = (context: WorkloadsContext) => string[]
 
 const endOfMachineRange: Pool = ({ identity }) => poolOf(ownNetwork(identity.address).cidr)
 
-/** Assigns addresses from the machine network to LoadBalancer Services. Each machine's agent announces its share. */
+/**
+ * Assigns addresses from the machine network to LoadBalancer Services. Each machine's agent announces its share.
+ * @action keep-objects
+ */
 export const loadBalancer = (pool = endOfMachineRange): Addon => ({
   name: 'loadBalancer',
   isOn: ({ spec }) => spec.addons.loadBalancer,

@@ -23,7 +23,10 @@ import {
 const deletedVolumes = 'holdfast.dev/deleted-volumes'
 const createdVolumes = 'holdfast.dev/created-volumes'
 
-/** A default StorageClass whose volumes are directories on the node that the scheduler chose. */
+/**
+ * A default StorageClass whose volumes are directories on the node that the scheduler chose.
+ * @action keep-objects
+ */
 export const nodeStorage: Addon = {
   name: 'storage',
   isOn: ({ spec }) => spec.addons.storage,
@@ -69,7 +72,10 @@ async function deleteOnceEmpty(api: KubeApi, volume: PersistentVolume): Promise<
   await api.delete(`/api/v1/persistentvolumes/${name}`)
 }
 
-/** Creates and deletes this node's volume directories. A directory without a PV is left alone. */
+/**
+ * Creates and deletes this node's volume directories. A directory without a PV is left alone.
+ * @action keep-objects
+ */
 export function keepClaimFolders(duty: Duty): void {
   const { machineId } = duty.context.identity
   runController<PersistentVolume>(

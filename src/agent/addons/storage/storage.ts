@@ -39,6 +39,7 @@ export const storage: Addon = {
   serve,
 }
 
+/** @action keep-objects */
 function serve(duty: Duty): void {
   const warn = warningEvents(duty, 'ProvisioningFailed')
   runController<PersistentVolumeClaim>(

@@ -16,7 +16,7 @@ import { issueInSubprocess } from './certificate-process.ts'
 const served = join(folders.pki, 'apiserver.crt')
 const verifying = join(folders.pki, 'sa.pub')
 
-/** Writes the CAs to a master's disk, as kubeadm expects them. */
+/** Writes the CAs to a master's disk, as kubeadm expects them. @action boot-machine */
 export async function writeAuthorities(pki: ClusterPki): Promise<void> {
   const write = async (base: string, { keyPem, trustedPem }: Authority): Promise<void> => {
     await writeIfChanged(join(folders.pki, `${base}.key`), keyPem, 0o600)

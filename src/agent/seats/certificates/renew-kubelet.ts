@@ -46,6 +46,7 @@ export async function renewKubelet(): Promise<void> {
  * A master's kubelet starts before its apiserver. It requests a serving certificate at startup and after 2, 6, 14, 30
  * and 62 seconds, so a restart skips the backoff. Without the certificate, no apiserver can reach the node.
  * @param startedMs when kubelet started, from `performance.now()`
+ * @action boot-machine
  */
 export async function restartKubeletIfUncertified(startedMs: number): Promise<void> {
   await sleep(Math.max(0, startedMs + restartAfterMs - performance.now()))

@@ -95,7 +95,7 @@ export async function bindAdministrators(): Promise<void> {
   }
 }
 
-/** Once the admin binding exists, every master deletes the kubeconfig that bypasses RBAC. */
+/** Once the admin binding exists, every master deletes the kubeconfig that bypasses RBAC. @action boot-machine */
 export async function dropSuperAdmin(): Promise<void> {
   if ((await readIfThere(superAdminConf)) !== undefined) await rm(superAdminConf, { force: true })
 }

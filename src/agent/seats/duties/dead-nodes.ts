@@ -16,6 +16,7 @@ const rememberMs = 10 * 60_000
  * Deletes the nodes of terminated machines, and has the workloads process release their pods and volumes. A failure
  * blocks no other node or step: the pods of a node that a webhook protects still start elsewhere.
  * @returns the work of one round. It throws an Error with every reason.
+ * @action remove-dead-nodes
  */
 export function removeDeadNodes({
   provider,

@@ -11,6 +11,7 @@ const leases = '/registry/masterleases/'
  * A failed apiserver stays among the endpoints of the `kubernetes` Service until its etcd lease expires. This deletes
  * the leases of terminated machines immediately, and the remaining apiservers then remove the endpoints. Source:
  * k8s.io/kubernetes pkg/controlplane/reconcilers/lease.go.
+ * @action remove-dead-nodes
  */
 export async function pruneEndpoints(
   api: Pick<KubeApi, 'tryGet'>,

@@ -63,6 +63,7 @@ export async function ownToken({ store, identity }: AgentContext): Promise<Worke
 /**
  * Gives each joining machine its own token, and removes it once the machine is a node or gone. A token is replaced
  * when less than half of its two hours is left, or when its Secret is missing. Costs nothing while no machine joins.
+ * @action keep-objects
  */
 export function joinTokens(
   { identity, provider }: Pick<AgentContext, 'identity' | 'provider'>,

@@ -74,6 +74,7 @@ export const verifyRequester =
  * Approves valid kubelet CSRs. Other requests stay pending, in case the machine is listed later or an
  * operator decides. Returns the reasons. Kubernetes itself approves the renewal of a node's client certificate.
  * @param isProven an existing node may rejoin if this holds and its kubelet has stopped reporting.
+ * @action keep-objects
  */
 export async function approveKubeletRequests(
   api: Pick<KubeApi, 'each' | 'replace' | 'tryGet'>,

@@ -1,10 +1,12 @@
 import { joinDuties, notApproved, repairDuty } from '../../../state/store/heartbeats.ts'
-import { declaredNow, keepBackups, runInTransientUnit } from '../../duties/keep-backups.ts'
+import { gate } from '../../actions/gate.ts'
+import { declaredNow, keepBackups } from '../../duties/keep-backups.ts'
 import { smokeTestRunner, smokeTestTickMs } from '../../duties/periodic-smoke-test.ts'
 import { sleepUnlessAborted } from '../../tick.ts'
 import { coordinateWorkloads } from '../coordinate-workloads.ts'
 import { keepComparing } from '../etcd/data.ts'
 import { keepSpace } from '../etcd/space.ts'
+import { operationWatch } from '../repair/observe.ts'
 import { repairMachines } from '../repair/repair.ts'
 import { removeDeadNodes } from './dead-nodes.ts'
 import type { ClusterDuty } from './duty.ts'
@@ -16,6 +18,7 @@ import { keepMasterTaints, removeStaleTaints } from './master-taints.ts'
 
 /** Applies while the machines stay the same. A worker may be down for days, and each check costs store requests. */
 const tokensEveryMs = 10_000
+const pausesEveryMs = 10 * 60_000
 
 /** What the coordinating master does besides the cluster-wide phases. The order does not matter. */
 export const duties: readonly ClusterDuty[] = [
@@ -89,6 +92,17 @@ export const duties: readonly ClusterDuty[] = [
   },
   { name: 'add-ons', serve: ({ context, signal }) => coordinateWorkloads(context, signal) },
   { name: repairDuty, start: repairMachines },
+  {
+    name: 'pauses',
+    async serve({ context, signal }) {
+      const operation = operationWatch(context, () => performance.now())
+      for (;;) {
+        await sleepUnlessAborted(pausesEveryMs, signal)
+        if (signal.aborted) return gate.notePause(undefined)
+        gate.notePause(await operation())
+      }
+    },
+  },
   { name: 'backups', serve: ({ context, signal }) => keepBackups(context, signal) },
   { name: 'space of etcd', serve: ({ context, signal }) => keepSpace(context, signal) },
   { name: 'data of etcd', serve: ({ context, signal }) => keepComparing(context, signal) },
@@ -98,7 +112,6 @@ export const duties: readonly ClusterDuty[] = [
       const keeper = smokeTestRunner({
         api,
         declared: () => declaredNow(context),
-        run: (request) => runInTransientUnit('trial', request),
       })
       for (;;) {
         await sleepUnlessAborted(smokeTestTickMs, signal)

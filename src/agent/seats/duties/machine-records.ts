@@ -7,6 +7,7 @@ import type { AgentContext } from '../../context.ts'
 /**
  * Deletes heartbeats of machines that the cloud no longer lists, and all but their newest event records. Their
  * names are never reused. The store is only read if the set of machines has changed since the last call.
+ * @action remove-dead-nodes
  */
 export function forgetDeadMachines(
   context: Pick<AgentContext, 'identity' | 'provider' | 'store'>,

@@ -11,6 +11,7 @@ import type { Objects } from '../../object-watch.ts'
 /**
  * Adds or removes the masters' taint after the number of declared workers changed. The spec is only read while
  * masters are tainted and all workers are gone or cordoned, so a settled cluster costs nothing.
+ * @action keep-objects
  */
 export async function keepMasterTaints(
   context: AgentContext,
@@ -52,6 +53,7 @@ const isStale = (node: Node): boolean => isReady(node) && (node.spec?.taints ?? 
 /**
  * The controller-manager tries once to remove these taints when a node becomes Ready (`doNodeProcessingPassWorker`).
  * If a webhook fails at that moment, no pod is scheduled there until the Node changes, up to five minutes later.
+ * @action keep-objects
  */
 export function removeStaleTaints(
   now: () => number = () => performance.now(),

@@ -36,6 +36,7 @@ const bindingPauseMs = 100
  * Passes the desired objects other than add-ons to the keeper, and updates the marker once all of them are installed. A
  * round costs one request while nothing changes.
  * @param onJoinable called once machines can join; immediately in a cluster that has run before.
+ * @action boot-machine
  */
 export const phasesDuty = (onJoinable: () => void): ClusterDuty => ({
   name: 'cluster-wide phases',

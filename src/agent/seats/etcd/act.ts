@@ -13,7 +13,10 @@ import { getsSmallSnapshot, receiveSnapshot, startBootstrap, startPod, stopEtcd 
 import { bootstrapMemberIds, changeMember, type EtcdSeat, seatOfPeerUrl } from './seat.ts'
 import { dataDir, setAside, stampDisk } from './volumes.ts'
 
-/** Runs one step. If the agent is killed halfway, the next observation decides what is left to do. */
+/**
+ * Runs one step. If the agent is killed halfway, the next observation decides what is left to do.
+ * @action join-etcd
+ */
 export async function actOn(
   at: EtcdSeat,
   observer: Observer,

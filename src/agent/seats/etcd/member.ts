@@ -5,6 +5,7 @@ import { decideMember, type MemberStep } from '../../../core/quorum/member.ts'
 import { EtcdError } from '../../../kube/etcd/errors.ts'
 import { podName } from '../../../kube/etcd/static-pod.ts'
 import { StoreConflictError, StoreUnavailableError } from '../../../state/store/store.ts'
+import { gate } from '../../actions/gate.ts'
 import { recordMemberStep } from '../../events/record.ts'
 import { isStopped } from '../../stopped.ts'
 import { tick } from '../../tick.ts'
@@ -54,7 +55,7 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
       at.context.reportWaiting(part, observed.waiting)
       return 'busy'
     }
-    const step = decideMember(observed.observation)
+    const step = await limitRestarts(at, decideMember(observed.observation), observed)
     const isRepeated = step.do === lastStep
     lastStep = step.do
     if (step.do === 'add-learner' && (await lacksImage(at.image))) {
@@ -128,6 +129,17 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
       isWoken = true
     },
   }
+}
+
+/** A restart that the gate holds back leaves nothing to do. */
+async function limitRestarts(at: EtcdSeat, step: MemberStep, observed: ObservedMember): Promise<MemberStep> {
+  let mayRestart = false
+  const cause = observed.observation.stalled?.silent ? 'it does not respond' : 'it has not caught up'
+  const act = async (): Promise<void> => {
+    mayRestart = true
+  }
+  await gate.attempt('restart-member', step.do === 'restart' ? { reason: cause, act } : undefined, at.etcd)
+  return step.do === 'restart' && !mayRestart ? { do: 'idle', reason: step.reason } : step
 }
 
 /** Whether the local member is a healthy voter. */

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { messageOf } from '../../../base/errors.ts'
+import type { DatedCertificate, Validity } from '../../../core/repair/renewal.ts'
 import { memberHostName } from '../../../kube/etcd/member-flags.ts'
 import { ETCD_NAMES } from '../../../spec/types.ts'
 import {
@@ -14,23 +14,30 @@ import { type AgentContext, folders } from '../../context.ts'
 import { etcdFiles } from '../../etcd/client-pki.ts'
 import { readIfThere, writeIfChanged } from '../../files.ts'
 import { issueInSubprocess } from '../certificates/certificate-process.ts'
-import { renewalTime } from '../kubeadm-files.ts'
+import { dated, isDue, renewalTime } from '../kubeadm-files.ts'
 
 /** Certificates are renewed when less than this fraction of their lifetime is left. */
 const renewBelow = 0.3
-const pollIntervalMs = 24 * 3600 * 1000
+
+const dueMs = ({ fromMs, toMs }: Validity): number => toMs - renewBelow * (toMs - fromMs)
+
+export interface EtcdPki {
+  list(): Promise<DatedCertificate[]>
+  renew(): Promise<void>
+}
 
 /**
  * Creates this master's etcd certificates: one for serving, one for peers, and one for the apiserver and the agent.
  * The serving certificate also works as a client certificate, because etcd's JSON gateway calls its own server with
- * it. They are checked once a day. etcd and the apiserver read them for each new connection (`baseConfig` in etcd's
+ * it. etcd and the apiserver read them for each new connection (`baseConfig` in etcd's
  * client/pkg/transport), so nothing has to restart.
+ * @action boot-machine
  */
 export async function ensureEtcdPki(
   context: AgentContext,
   seat: string,
   authority: Authority,
-): Promise<void> {
+): Promise<EtcdPki> {
   const { metadata } = context.cluster
   const names = ETCD_NAMES.map((etcd) => memberHostName(metadata.name, etcd, seat))
   const ipAddresses = ['127.0.0.1', context.identity.address]
@@ -44,12 +51,10 @@ export async function ensureEtcdPki(
     { base: join(folders.pki, 'apiserver-etcd-client'), request: client },
   ]
   await renewWhereDue(wanted, authority, await renewalTime())
-  setInterval(() => {
-    void renewWhereDue(wanted, authority).then(
-      () => context.reportWaiting('etcd certificates', undefined),
-      (error: unknown) => context.reportWaiting('etcd certificates', `not renewed: ${messageOf(error)}`),
-    )
-  }, pollIntervalMs)
+  return {
+    list: () => Promise.all(wanted.map((one) => examine(one, authority))),
+    renew: () => renewWhereDue(wanted, authority),
+  }
 }
 
 /** Replaces certificates that are missing, wrong or about to expire at `now` (milliseconds). */
@@ -59,8 +64,8 @@ export async function renewWhereDue(
   now = Date.now(),
   issue = issueInSubprocess,
 ): Promise<void> {
-  const right = await Promise.all(wanted.map((one) => isValid(one, authority, now)))
-  const due = wanted.filter((_, index) => !right[index])
+  const found = await Promise.all(wanted.map((one) => examine(one, authority)))
+  const due = wanted.filter((_, at) => found[at]?.isBroken || (found[at] && isDue(found[at], now)))
   if (due.length === 0) return
   const made = await issue(
     authority,
@@ -78,26 +83,21 @@ export interface WantedCertificate {
   request: CertificateRequest
 }
 
-async function isValid(
-  { base, request }: WantedCertificate,
-  authority: CertificatePair,
-  now: number,
-): Promise<boolean> {
+async function examine({ base, request }: WantedCertificate, ca: CertificatePair): Promise<DatedCertificate> {
   const [certPem, keyPem] = await Promise.all([readIfThere(`${base}.crt`), readIfThere(`${base}.key`)])
-  if (!certPem || !keyPem) return false
   // If the agent was killed between writing the two files, key and certificate do not match.
-  const belongs = verifyPair(certPem, keyPem) && isIssuedBy(certPem, authority.certPem)
-  return belongs && matchesRequest(certPem, request, now)
+  const belongs = certPem && keyPem && verifyPair(certPem, keyPem) && isIssuedBy(certPem, ca.certPem)
+  return dated(
+    `${base}.crt`,
+    belongs && matchesRequest(certPem, request) ? certPem : undefined,
+    ca.certPem,
+    dueMs,
+  )
 }
 
-function matchesRequest(certPem: string, request: CertificateRequest, now: number): boolean {
+function matchesRequest(certPem: string, request: CertificateRequest): boolean {
   const info = certificateInfo(certPem)
   const covers = (have: readonly string[], want: readonly string[] = []) =>
     want.every((name) => have.includes(name))
-  const [begin, end] = [info.notBefore.getTime(), info.notAfter.getTime()]
-  return (
-    end - now > renewBelow * (end - begin) &&
-    covers(info.dnsNames, request.dnsNames) &&
-    covers(info.ipAddresses, request.ipAddresses)
-  )
+  return covers(info.dnsNames, request.dnsNames) && covers(info.ipAddresses, request.ipAddresses)
 }

@@ -15,6 +15,7 @@ const busyPauseMs = 400
 /**
  * Maps seats to addresses: those the cloud lists now, otherwise those in the records.
  * @returns the revisions of the records.
+ * @action keep-network
  */
 export async function updateHosts(context: AgentContext, machines: readonly Machine[]): Promise<string> {
   const records = await readSeats(context)

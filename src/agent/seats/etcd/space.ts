@@ -1,16 +1,16 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { messageOf } from '../../../base/errors.ts'
 import { freeBytes } from '../../../base/system/files.ts'
 import { type EtcdClient, etcdClient } from '../../../kube/etcd/client.ts'
 import { clientUrl } from '../../../kube/etcd/member-flags.ts'
-import { freeSpace, type LastAttempt, publishDiskSpace } from '../../../kube/etcd/space.ts'
+import { publishDiskSpace } from '../../../kube/etcd/space.ts'
 import { ETCD_NAMES, type EtcdName } from '../../../spec/types.ts'
 import { diskPart } from '../../../state/store/heartbeats.ts'
 import type { AgentContext } from '../../context.ts'
 import { declaredNow } from '../../duties/keep-backups.ts'
 import { readEtcdClientPki } from '../../etcd/client-pki.ts'
-import { recordEvent } from '../../events/record.ts'
+import { spaceKeeper } from '../../etcd/keep-space.ts'
 import { withEtcd } from '../../metrics/own-metrics.ts'
+import { attempt } from '../../scheduler.ts'
 import { sleepUnlessAborted } from '../../tick.ts'
 import { readSeats } from './claim.ts'
 import { mountPoint } from './volumes.ts'
@@ -55,29 +55,18 @@ export async function watchDisks({ identity, reportWaiting }: AgentContext): Pro
 /** While this master coordinates, it defragments etcd and reclaims space when a cluster has reached its quota. */
 export async function keepSpace(context: AgentContext, signal: AbortSignal): Promise<void> {
   const rest = (): Promise<void> => sleepUnlessAborted(pollIntervalMs, signal)
-  const last: Record<EtcdName, LastAttempt> = { main: {}, events: {} }
+  const keepers = ETCD_NAMES.map((etcd) => ({ etcd, keep: spaceKeeper(etcd) }))
   for (await rest(); !signal.aborted; await rest())
-    for (const etcd of ETCD_NAMES)
-      context.reportWaiting(
-        `space of etcd ${etcd}`,
-        await freeSpaceOf(context, etcd, last[etcd]).catch(messageOf),
-      )
-}
-
-async function freeSpaceOf(
-  context: AgentContext,
-  etcd: EtcdName,
-  last: LastAttempt,
-): Promise<string | undefined> {
-  const seats = (await readSeats(context)).map(({ record }) => record.seat)
-  const members = await seatClients(context.identity.cluster, etcd, seats)
-  try {
-    const clients = members.map(({ client }) => client)
-    return await freeSpace(clients, context.cluster.spec.etcd[etcd].quotaBytes, last, {
-      autoDefrag: (await declaredNow(context)).spec.etcd.autoDefrag,
-      report: (what) => recordEvent('EtcdDefragmented', `etcd ${etcd}: ${what}`),
-    })
-  } finally {
-    for (const { client } of members) client.close()
-  }
+    for (const { etcd, keep } of keepers)
+      await attempt(context, `space of etcd ${etcd}`, async () => {
+        const seats = (await readSeats(context)).map(({ record }) => record.seat)
+        const { autoDefrag } = (await declaredNow(context)).spec.etcd
+        const members = await seatClients(context.identity.cluster, etcd, seats)
+        await keep(
+          members.map(({ client }) => client),
+          { quotaBytes: context.cluster.spec.etcd[etcd].quotaBytes, autoDefrag },
+        )
+      })
+  // The next coordinating master reports what is left.
+  for (const { keep } of keepers) await keep([], { quotaBytes: 0, autoDefrag: false })
 }

@@ -31,6 +31,7 @@ export const dataDir = (
 /**
  * Attaches and mounts the seat's volume for one etcd cluster. `mayReplace`: the member can do without the data on its
  * recorded volume. Returns the volume's ID once the mount is verified, or why it has to wait.
+ * @action join-etcd
  */
 export async function mountVolume(
   context: Pick<AgentContext, 'identity' | 'provider'>,

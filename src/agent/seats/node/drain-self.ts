@@ -11,6 +11,7 @@ const postponeEveryMs = 30_000
 /**
  * Drains this worker before the cloud terminates it. Termination is postponed only while the API responds, so that a
  * cluster can be deleted. Pods that a PodDisruptionBudget still protects at the timeout go down with the machine.
+ * @action boot-machine
  */
 export async function drainSelf(
   { identity, reportWaiting }: Pick<AgentContext, 'identity' | 'reportWaiting'>,

@@ -45,7 +45,7 @@ export async function hasWebhooks(api: Pick<KubeApi, 'each'>): Promise<boolean> 
   return found > 0
 }
 
-/** Call before kubelet starts. Does nothing unless other apiservers respond. */
+/** Call before kubelet starts. Does nothing unless other apiservers respond. @action boot-machine */
 export async function useOtherApiservers({ identity, cluster }: AgentContext): Promise<void> {
   if (await isListening(identity.address)) return
   const api = await fromKubeconfig(adminConf, { timeoutMs: probeTimeoutMs })
@@ -109,7 +109,10 @@ export async function waitForNetwork(
   await until(isOver, { timeoutMs: limitMs, everyMs: pollIntervalMs })
 }
 
-/** Points kubelet at this master's apiserver again, because during an upgrade the others are older than kubelet. */
+/**
+ * Points kubelet at this master's apiserver again, because during an upgrade the others are older than kubelet.
+ * @action boot-machine
+ */
 export async function returnToOwnApiserver(
   { identity }: AgentContext,
   reachesWebhooks: () => boolean,

@@ -13,7 +13,10 @@ const done = join(folders.state, 'images.json')
 const firstPauseMs = 1_000
 const maxBackoffMs = 60_000
 
-/** Imports image archives that users loaded before this machine existed. Each is imported once, and pinned. */
+/**
+ * Imports image archives that users loaded before this machine existed. Each is imported once, and pinned.
+ * @action boot-machine
+ */
 export async function loadImages(context: AgentContext): Promise<void> {
   const imported = new Set(JSON.parse((await readIfThere(done)) ?? '[]') as string[])
   const archives = (await readdir(folders.images).catch(() => [])).filter((name) => name.endsWith('.tar'))
@@ -47,7 +50,10 @@ export async function loadImages(context: AgentContext): Promise<void> {
   )
 }
 
-/** Imports the images that the cloud keeps for masters. No registry has them, so kubelet must never remove them. */
+/**
+ * Imports the images that the cloud keeps for masters. No registry has them, so kubelet must never remove them.
+ * @action boot-machine
+ */
 export async function loadMasterImages({
   identity,
   provider: { download },

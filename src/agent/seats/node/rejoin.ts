@@ -6,9 +6,11 @@ import { admissionTimeoutMs } from '../../../kube/api/admission.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../../kube/api/api.ts'
 import { certificateInfo, firstCertificate, verifyPair } from '../../../state/pki/certificates.ts'
 import { newKubeletRequest, requestsPath } from '../../../state/pki/kubelet-request.ts'
+import { gate } from '../../actions/gate.ts'
 import { command } from '../../command.ts'
 import type { AgentContext } from '../../context.ts'
 import { readIfThere, writeDurably } from '../../files.ts'
+import { repeat } from '../../scheduler.ts'
 import { ownToken } from '../duties/join-tokens.ts'
 import { kubeletPem } from '../kubernetes.ts'
 
@@ -22,31 +24,40 @@ const signingMs = 60_000
  * kubelet renews its certificate with the old one, so it is locked out once that has expired or is lost. Its Node then
  * stops reporting, the masters create a join token for it, and this requests a new certificate. Never returns.
  */
-export async function rejoinWhenExpired(context: AgentContext): Promise<never> {
-  for (let intactMs = performance.now(); ; ) {
-    try {
-      const pem = (await readIfThere(kubeletPem)) ?? ''
-      if (verifyPair(firstCertificate(pem), pem)) {
-        intactMs = performance.now()
-        if (certificateInfo(firstCertificate(pem)).notAfter.getTime() < Date.now()) await rejoin(context, pem)
-      } else if (performance.now() - intactMs > lostMs) await rejoin(context)
-      context.reportWaiting('certificate of kubelet', undefined)
-      await sleep(pollIntervalMs)
-    } catch (error) {
-      context.reportWaiting('certificate of kubelet', `expired or missing: ${messageOf(error)}`)
-      await sleep(retryMs)
-    }
-  }
+export function rejoinWhenExpired(context: AgentContext): Promise<never> {
+  const pause = (hasSucceeded: boolean) => sleep(hasSucceeded ? pollIntervalMs : retryMs)
+  return repeat(context, 'certificate of kubelet', pause, async () => {
+    const pem = (await readIfThere(kubeletPem)) ?? ''
+    const isIntact = verifyPair(firstCertificate(pem), pem)
+    if (isIntact && certificateInfo(firstCertificate(pem)).notAfter.getTime() > Date.now())
+      return gate.attempt('renew-kubelet', undefined)
+    let next = ''
+    await gate.attempt('renew-kubelet', {
+      reason: isIntact ? 'it has expired' : 'it is missing',
+      afterMs: isIntact ? 0 : lostMs,
+      async prepare() {
+        next = await requestCertificate(context, isIntact ? pem : undefined).catch((cause: unknown) => {
+          throw new Error(`expired or missing: ${messageOf(cause)}`, { cause })
+        })
+        return true
+      },
+      act: () => install(next),
+    })
+  })
 }
 
-async function rejoin(context: AgentContext, formerPem?: string): Promise<void> {
+/** @returns the certificate with its key */
+async function requestCertificate(context: AgentContext, formerPem?: string): Promise<string> {
   const { server, caPem: ca, token } = await ownToken(context)
   const { object, keyPem } = newKubeletRequest(context.identity.machineId, formerPem)
   const api = kubeApi({ server, ca, token, writeTimeoutMs: admissionTimeoutMs })
-  const certPem = await signed(api, object).finally(api.close)
+  return `${await signed(api, object).finally(api.close)}${keyPem}`
+}
+
+async function install(pem: string): Promise<void> {
   // kubelet requires its current file to be a symlink.
   const [file, link] = [kubeletPem.replace('current', 'rejoined'), `${kubeletPem}.new`]
-  await writeDurably(file, `${certPem}${keyPem}`)
+  await writeDurably(file, pem)
   await rm(link, { force: true })
   await symlink(file, link)
   await rename(link, kubeletPem)

@@ -48,6 +48,7 @@ export async function seedNodeIfStuck(context: AgentContext, ownNode: () => Node
   })
 }
 
+/** @action boot-machine */
 async function seedIfStuck(context: AgentContext, isLate: boolean): Promise<void> {
   const { address, machineId } = context.identity
   const server = `https://${address}:${ports.apiserver}`

@@ -98,20 +98,13 @@ export async function observeQuorum(
   }
 }
 
-/**
- * Returns a function that gathers what `decideRepairs` needs besides the machines. It throws if the state store is
- * unreachable, so nothing is repaired without it.
- */
-export function circumstancesOf(
-  { context, api }: Pick<Term, 'context' | 'api'>,
+/** @returns a function that says what an operator is doing to the cluster, or has not finished */
+export function operationWatch(
+  { store, identity: { cluster }, provider }: AgentContext,
   now: () => number,
-  observedQuorum: typeof observeQuorum,
-): (machines: readonly MachineObservation[]) => Promise<Circumstances> {
-  const { store, identity, provider } = context
-  const { cluster } = identity
+): () => Promise<string | undefined> {
   let lock = { revision: 0, sinceMs: 0 }
-
-  async function operation(): Promise<string | undefined> {
+  return async () => {
     const held = await store.get(keys.lock(cluster, 'operation'))
     if (held && held.revision !== lock.revision) lock = { revision: held.revision, sinceMs: now() }
     // The cached record may be up to `restMs` old.
@@ -123,6 +116,20 @@ export function circumstancesOf(
     if (rotation && rotation.stage !== 'done') return '`holdfast certs rotate-ca` has not finished'
     return undefined
   }
+}
+
+/**
+ * Returns a function that gathers what `decideRepairs` needs besides the machines. It throws if the state store is
+ * unreachable, so nothing is repaired without it.
+ */
+export function circumstancesOf(
+  { context, api }: Pick<Term, 'context' | 'api'>,
+  now: () => number,
+  observedQuorum: typeof observeQuorum,
+): (machines: readonly MachineObservation[]) => Promise<Circumstances> {
+  const { store, identity } = context
+  const { cluster } = identity
+  const operation = operationWatch(context, now)
 
   async function heartbeatOf(machine: string): Promise<Heartbeat | undefined> {
     const key = keys.machine(cluster, machine)

@@ -15,6 +15,7 @@ import {
 import type { Node } from '../../../kube/api/objects.ts'
 import { keys } from '../../../state/store/keys.ts'
 import type { StateStore } from '../../../state/store/store.ts'
+import { type Gate, gate as ownGate } from '../../actions/gate.ts'
 import { recordEvent } from '../../events/record.ts'
 import { repairNotes } from '../../repair/notes.ts'
 import type { Observation, Term, Work } from '../duties/duty.ts'
@@ -31,6 +32,7 @@ interface RepairDependencies {
   wallMs(): number
   observeQuorum: typeof observeQuorum
   record: typeof recordEvent
+  gate: Gate
 }
 
 const defaults: RepairDependencies = {
@@ -38,6 +40,7 @@ const defaults: RepairDependencies = {
   wallMs: () => Date.now(),
   observeQuorum,
   record: recordEvent,
+  gate: ownGate,
 }
 
 type Action = Verdict & { do: Repair }
@@ -50,6 +53,7 @@ const isAction = (verdict: Verdict): verdict is Action => verdict.do === 'restar
 export function repairMachines(term: Term, dependencies: RepairDependencies = defaults): Work {
   const { context, api, signal } = term
   const { store, provider, identity } = context
+  const { gate } = dependencies
   const self = identity.machineId
   const notes = repairNotes(context, dependencies)
   const circumstances = circumstancesOf(term, dependencies.monotonicMs, dependencies.observeQuorum)
@@ -59,6 +63,7 @@ export function repairMachines(term: Term, dependencies: RepairDependencies = de
   let withoutApiMs = 0
   let problem: string | undefined
   signal.addEventListener('abort', () => notes.show([]), { once: true })
+  signal.addEventListener('abort', () => void gate.permits('repair-machine', undefined), { once: true })
   signal.addEventListener('abort', () => context.workloads.assign({ brokenNodes: [] }), { once: true })
 
   /** The monotonic clock stands still while a host is suspended, and the wall clock does not. */
@@ -149,8 +154,9 @@ export function repairMachines(term: Term, dependencies: RepairDependencies = de
     notes.show(verdicts.filter(({ machine }) => isNoticed(machine)))
     if (verdicts.some((verdict) => verdict.do === 'hand-over')) return term.stepDown()
     const due = verdicts.filter(isAction)
-    for (const action of due.length > 0 ? await confirmed(due, observation) : [])
-      if (!signal.aborted) await act(action, machines)
+    const what = due.map(({ do: repair, machine, problem }) => `${repair} ${machine.id}, because ${problem}`)
+    if (!(await gate.permits('repair-machine', what.join('; ') || undefined))) return
+    for (const action of await confirmed(due, observation)) if (!signal.aborted) await act(action, machines)
   }
 
   return async (observe) => {

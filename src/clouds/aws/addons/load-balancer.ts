@@ -56,6 +56,7 @@ function releaseFor(kubernetesVersion: string): string | undefined {
   return releases[kubernetesVersion.replace(/\.\d+$/, '')]
 }
 
+/** @action keep-objects */
 function serve(duty: Duty): void {
   runController<Node>(duty, 'nodes', (nodes) =>
     forEach(exclusionLabelChanges(nodes), async ({ node, label }) => {

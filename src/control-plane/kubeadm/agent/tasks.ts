@@ -16,10 +16,12 @@ import {
 } from './backups/recovery.ts'
 import { readFiles, writeFiles } from './files.ts'
 import { joinEtcd, keepSpareManifests, standBy, startControlPlane } from './healing/spare.ts'
-import { certify, renewCertificates, restoreCertificate } from './keys/certificates.ts'
+import { certify, restoreCertificate } from './keys/certificates.ts'
+import { renewCertificates } from './keys/renewal.ts'
 import { beginRotation, endRotation, finishStage, renewNode, trustOnWorker } from './keys/rotation.ts'
 import { followMarks, movePods } from './master/components.ts'
-import { forbidBootstrap, guardEtcd, restoreEtcdManifest } from './master/etcd-guard.ts'
+import { forgetDisk } from './master/data-disk.ts'
+import { forbidBootstrap, guardEtcd, restoreEtcdManifest, returnEtcdManifest } from './master/etcd-guard.ts'
 import { printAddon, pullImages } from './master/kubeadm.ts'
 import { endApiserver, forgetMaster, prepareMaster, startMember, startPods } from './master/master.ts'
 import { restartCertificateUsers } from './master/other-pods.ts'
@@ -30,6 +32,7 @@ import { nameEndpoint, pointKubeconfigs } from './node/endpoint.ts'
 import { freezePodNetwork } from './node/freeze-network.ts'
 import { removeReport } from './node/node-report.ts'
 import { applySettings, forgetSettings, rollBackSettings } from './settings/settings.ts'
+import { startAgent } from './settings/start-agent.ts'
 
 /** The task of a killed command runs to completion, and the next command's task waits for it. */
 const exclusive =
@@ -48,7 +51,7 @@ export const tasks = {
   certify: exclusive(certify),
   'restore-certificate': exclusive(restoreCertificate),
   'renew-certificates': exclusive(renewCertificates),
-  'restart-certificate-users': exclusive(restartCertificateUsers),
+  'restart-certificate-users': exclusive(() => restartCertificateUsers()),
   'begin-rotation': exclusive(beginRotation),
   'finish-stage': exclusive(finishStage),
   'trust-authorities': exclusive(trustOnWorker),
@@ -62,6 +65,7 @@ export const tasks = {
   'join-etcd': exclusive(joinEtcd),
   'start-control-plane': exclusive(startControlPlane),
   'guard-etcd': exclusive(guardEtcd),
+  'return-etcd-manifest': exclusive(returnEtcdManifest),
   'forbid-founding': exclusive(forbidBootstrap),
   'restore-etcd-manifest': exclusive(restoreEtcdManifest),
   'end-apiserver': exclusive(endApiserver),
@@ -70,6 +74,7 @@ export const tasks = {
   'apply-settings': exclusive(applySettings),
   'take-back-settings': exclusive(rollBackSettings),
   'forget-settings': exclusive(forgetSettings),
+  'start-agent': startAgent,
   'drain-apiserver': drainApiserver,
   'end-drain': endDrain,
   'reboot-master': exclusive(rebootMaster),
@@ -83,6 +88,7 @@ export const tasks = {
   'old-copies': findOldCopies,
   'stop-control-plane': exclusive(stopControlPlane),
   'snapshot-data': exclusive(snapshotData),
+  'forget-disk': exclusive(forgetDisk),
   'check-room': exclusive(checkDiskSpace),
   'discard-data': exclusive(discardData),
   'prepare-data': exclusive(prepareData),

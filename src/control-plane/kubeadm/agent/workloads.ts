@@ -39,6 +39,7 @@ async function nodesAsMachines(): Promise<{ machines(): Promise<Machine[]> }> {
   }
 }
 
+/** @action keep-network */
 async function serveNode(context: WorkloadsContext, api: () => Promise<KubeApi>): Promise<void> {
   const { reportWaiting, identity, cluster } = context
   if (cluster.spec.addons.storage)

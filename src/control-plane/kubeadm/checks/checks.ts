@@ -81,7 +81,7 @@ export async function checkHosts(
       advises ? check.offSite(observed, cluster) : undefined,
     ],
     ['certificates', 'No certificate expires within 30 days', check.certificates(observed)],
-    ['agents', 'Agents are healthy', check.agents(observed)],
+    ['agents', 'Agents are healthy', check.agents(observed, cluster)],
     ['healing', 'Self-healing is ready', check.healing(observed, cluster)],
   ]
   const results = outcomes.flatMap(([name, title, found]) => (found ? { name, title, ...found } : []))

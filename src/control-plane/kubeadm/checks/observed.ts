@@ -8,7 +8,7 @@ import { isPlugin } from '../../../spec/networking.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { repairPart, repairsIn } from '../../../state/store/heartbeats.ts'
 import { asWarning, type CheckOutcome, failed, outcome, passed, warned } from '../../checks/check.ts'
-import { backupErrors, etcdOutcome } from '../../checks/rules.ts'
+import { backupErrors, dryRunNotes, etcdOutcome } from '../../checks/rules.ts'
 import { clusterIn } from '../host/settings.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { rotateCommand, unfinishedRotation } from '../pki/rotation-record.ts'
@@ -31,9 +31,10 @@ export function etcdVoters({ etcd: view, nodes, facts }: ObservedCluster, asAppl
   const causes = new Map<string, string>()
   for (const { id, isLearner } of view.members) {
     const node = nodes.find(({ memberId, usesExternalEtcd }) => memberId === id && !usesExternalEtcd)
+    const unmounted = node && facts.get(node.name)?.unmounted
     if (node?.stopped?.includes('etcd-main')) stopped.push(id)
     else if (node && !node.unreachable && !isLearner && !node.manifests.includes('etcd'))
-      causes.set(id, `${node.name} lost its data`)
+      causes.set(id, `${node.name}${unmounted ? `: ${unmounted}` : ' lost its data'}`)
   }
   const settings = nodes
     .map(({ name, member }) => member && facts.get(name)?.settings)
@@ -139,7 +140,7 @@ export function certificates({ nodes }: ObservedCluster): CheckOutcome {
 }
 
 /** Only a warning, because the cluster works without them. */
-export function agents({ nodes, facts }: ObservedCluster): CheckOutcome | undefined {
+export function agents({ nodes, facts }: ObservedCluster, cluster: ClusterSpec): CheckOutcome | undefined {
   if (!isManaged(nodes)) return undefined
   const problems = [...facts].flatMap(([name, { settings, waiting }]) => {
     if (!waiting) return `${name} ${settings ? 'is not running its agent' : 'has no agent'}. ${runUpdate}`
@@ -147,7 +148,7 @@ export function agents({ nodes, facts }: ObservedCluster): CheckOutcome | undefi
       part.startsWith(repairPart('')) ? [] : `${name}: ${part}: ${why}`,
     )
   })
-  return asWarning(outcome(problems, `${facts.size} agents`))
+  return asWarning(outcome([...dryRunNotes(cluster), ...problems], `${facts.size} agents`))
 }
 
 /** What the leader's agent will do about unhealthy hosts, or why it will do nothing. */

@@ -2,16 +2,19 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { hasCode, messageWithRemedy } from '../../../base/errors.ts'
+import { hasCode, messageWithRemedy, succeeds } from '../../../base/errors.ts'
 import { asStep, type Report, warn } from '../../../base/events.ts'
 import { download } from '../../../base/exec/remote-files.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { retry } from '../../../base/until.ts'
 import { planConversion } from '../../../core/plan/convert.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
 import { revisionsPerGeneration } from '../../../core/quorum/records.ts'
+import { findNewerCopy } from '../../../core/quorum/recovery.ts'
+import { viewEtcd } from '../../../kube/etcd/view.ts'
 import type { Component } from '../../../kube/kubeadm/static-pod.ts'
-import type { DataCopy, LostEtcd, RebuildContext } from '../../control-plane.ts'
+import { type DataCopy, type LostEtcd, type RebuildContext, recoveryOutdated } from '../../control-plane.ts'
 import type { MemberFiles } from '../agent/backups/recovery.ts'
 import { recoveryKey, recoveryRecordFormat } from '../host/healing-records.ts'
 import { manifestsFolder, recoverySnapshot } from '../host/paths.ts'
@@ -31,6 +34,8 @@ interface Rebuilding {
   context: StepContext
   report: Report
   survivors: readonly Survivor[]
+  /** Masters and spares that the survey could not reach. */
+  absent: readonly SshHost[]
   /** The other reachable hosts, including spares. */
   workers: readonly SshHost[]
 }
@@ -40,13 +45,12 @@ const starting = { timeoutMs: 5 * 60_000, everyMs: 1_000 }
 /** Applies a recovery decision. If it is interrupted, a rerun resumes from the current state. */
 export async function rebuildOnHosts(
   rebuilding: Rebuilding,
-  { decision }: LostEtcd,
+  lost: LostEtcd,
   dependencies: RebuildContext,
 ): Promise<void> {
-  const { survivors } = rebuilding
+  const [{ survivors }, { decision }] = [rebuilding, lost]
   await dependencies.refuseLostLock()
-  if (decision.do === 'rebuild')
-    await replaceData(rebuilding, decision.from, decision.generation, dependencies)
+  if (decision.do === 'rebuild') await replaceData(rebuilding, lost, decision.generation, dependencies)
   const newest = Math.max(...survivors.flatMap(({ copies }) => copies.map(({ generation }) => generation)))
   // A host that was offline during the rebuild still has old data. It rejoins as a new master.
   const isCurrent = ({ copies }: Survivor): boolean =>
@@ -61,15 +65,19 @@ export async function rebuildOnHosts(
 
 /** Restores one copy on all survivors. None starts until all have it, so members with old data never meet. */
 async function replaceData(
-  { context: { agents, masters }, report, survivors, workers }: Rebuilding,
-  from: DataCopy,
+  rebuilding: Rebuilding,
+  { copies, decision: { from } }: LostEtcd,
   generation: number,
-  { withSnapshot }: RebuildContext,
+  { withSnapshot, isRollback }: RebuildContext,
 ): Promise<void> {
+  const { context, report, survivors, workers } = rebuilding
+  const { agents, masters } = context
   const onAll = <T>(action: (survivor: Survivor) => Promise<T>): Promise<T[]> =>
     Promise.all(survivors.map(action))
   const stop = (): Promise<unknown> =>
     asStep(report, 'stop', 'Stop the control planes', async () => {
+      // The first check spares a cluster that works again. The second reads the final logs.
+      if (!isRollback) await refuseIf(rebuilding, await whyPlanOutdated(rebuilding))
       // A former master that has just come back online could help another one keep the old cluster running.
       const manifest = `${manifestsFolder}/etcd.yaml`
       const former = mapLimit(workers, hostsAtOnce, async (host) => {
@@ -81,6 +89,7 @@ async function replaceData(
         }
       })
       await Promise.all([former, onAll(({ host }) => agents.run(host, 'stop-control-plane'))])
+      if (!isRollback) await refuseIf(rebuilding, await whyDataNewer(rebuilding, copies, from), true)
     })
   const flags = [
     `--initial-cluster=${survivors.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(',')}`,
@@ -92,7 +101,10 @@ async function replaceData(
   const prepare = (file: string): Promise<unknown> =>
     asStep(report, 'prepare', 'Prepare the new data', async () => {
       const { size: sizeBytes } = await stat(file)
-      await onAll(({ host }) => agents.run(host, 'check-room', { sizeBytes }))
+      await onAll(async ({ host, unmounted }) => {
+        if (unmounted) await agents.run(host, 'forget-disk')
+        await agents.run(host, 'check-room', { sizeBytes })
+      })
       const attempts = survivors.map(async ({ host, name, peerUrl }) => {
         await host.upload(file, recoverySnapshot)
         await agents.run(host, 'prepare-data', {
@@ -125,6 +137,58 @@ async function replaceData(
       if (folder) report({ type: 'note', message: `${host.name} keeps its old data in ${folder}` })
     }),
   )
+}
+
+async function whyPlanOutdated({ context, absent }: Rebuilding): Promise<string | undefined> {
+  const [back, hasQuorum] = await Promise.all([
+    Promise.all(absent.map(async (host) => ((await succeeds(host.run(['true'], probe))) ? host.name : []))),
+    context.etcd().then(
+      async ({ clients, masters }) =>
+        (await viewEtcd(clients, masters, 'main')).statuses.some(({ serves }) => serves),
+      () => false,
+    ),
+  ])
+  if (hasQuorum) return 'etcd has quorum again'
+  // Nothing would stop it, and it may have brought its data with it.
+  return back.flat().length > 0 ? `${back.flat().join(', ')} can be reached again` : undefined
+}
+
+const probe = { timeoutMs: 5_000 }
+
+/** Call it once the members have stopped. The source may have grown, because it is read afterwards. */
+async function whyDataNewer(
+  { context, survivors }: Rebuilding,
+  planned: readonly DataCopy[],
+  from: DataCopy,
+): Promise<string | undefined> {
+  const asked = survivors.map(async ({ host }) =>
+    ((await context.agents.run(host, 'copies'))?.copies ?? []).map((copy) => ({ ...copy, where: host.name })),
+  )
+  const now = (await Promise.all(asked)).flat()
+  const source = now.filter(
+    ({ where, folder }) => where === from.where && folder === (from as FolderCopy).folder,
+  )
+  const newer = findNewerCopy([...planned, ...source], now)
+  return newer && `etcd on ${newer.where} has writes that the new data lacks`
+}
+
+/** @throws HoldfastError `recovery-outdated`, after it has restarted what only this recovery has stopped */
+async function refuseIf(
+  { context, survivors }: Rebuilding,
+  why: string | undefined,
+  hasStopped = false,
+): Promise<void> {
+  if (!why) return
+  const resumes = hasStopped && !survivors.some(({ isStopped, isSpare }) => isStopped || isSpare)
+  await Promise.all(
+    survivors.map(async ({ host }) => {
+      await context.agents.run(host, 'discard-data')
+      if (!resumes) return
+      await context.agents.run(host, 'resume-pods', { pods: masterManifests })
+      await context.agents.run(host, 'end-recovery')
+    }),
+  )
+  throw recoveryOutdated(context.cluster.metadata.name, why)
 }
 
 async function withScratchFile(use: (file: string) => Promise<void>): Promise<void> {

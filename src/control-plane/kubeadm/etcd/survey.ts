@@ -63,6 +63,12 @@ export async function surveyHosts(
     }
     await provideEtcdutl(context, host)
     const files = await context.agents.run(host, 'copies')
+    if (files?.unmounted && !gone.includes(host.name))
+      throw new HoldfastError('disk-not-mounted', `${host.name}: ${files.unmounted}`, {
+        remedy: `It may hold the newest etcd data. Mount it, and etcd starts again. If that disk is lost, add \`--gone ${host.name}\`.`,
+      })
+    if (files?.unmounted)
+      warn(report, `${host.name} gets new data without its etcd disk. Never mount that disk there again.`)
     return files ? [{ ...files, host }] : []
   })
   const viewing = context.etcd().then(
@@ -138,7 +144,8 @@ export async function surveyHosts(
       isListDoubtful && unreachable.length >= 2 ? unreachable : unreachableMajority(names, unreachable),
     isPlaceholder: survivors.some(({ isPlaceholder }) => isPlaceholder),
     async checkSpace(sizeBytes) {
-      await Promise.all(survivors.map(({ host }) => context.agents.run(host, 'check-room', { sizeBytes })))
+      const mounted = survivors.filter(({ unmounted }) => !unmounted)
+      await Promise.all(mounted.map(({ host }) => context.agents.run(host, 'check-room', { sizeBytes })))
     },
     async rebuild([main], dependencies) {
       if (main)
@@ -147,6 +154,7 @@ export async function surveyHosts(
             context,
             report,
             survivors,
+            absent: context.masters.filter((host) => !isAmong(present, host) && !gone.includes(host.name)),
             workers: await reachableAmong(others.filter((host) => !isAmong(former.foreign, host))),
           },
           main,

@@ -25,6 +25,9 @@ export interface MasterCertificate {
   certificate: X509Certificate
   /** The cluster's own CA issued it, so kubeadm may replace it. */
   isOwn: boolean
+  /** The file of that CA, and its certificate. */
+  authority: string
+  ca: X509Certificate | undefined
   expiresMs: number
 }
 
@@ -44,7 +47,7 @@ export const masterCertificates = (textOf: (file: string) => string | undefined)
     const [certificate, ca] = [certificateIn(textOf(file)), certificateIn(textOf(authority))]
     if (!certificate) return []
     const isOwn = !ca || certificate.verify(ca.publicKey)
-    return { name, file, certificate, isOwn, expiresMs: Date.parse(certificate.validTo) }
+    return { name, file, certificate, isOwn, authority, ca, expiresMs: Date.parse(certificate.validTo) }
   })
 
 /** `DNS:kubernetes, IP Address:10.96.0.1` → the names alone. */

@@ -11,6 +11,7 @@ import { noProxyIn } from '../../../kube/network/no-proxy.ts'
 import type { Fingerprint } from '../../../spec/settings/of-group.ts'
 import { fingerprintFormat } from './applied-settings.ts'
 import { certificateFiles, certificateIn, masterCertificates, namesIn } from './certificates.ts'
+import { memberMemoryFormat, whyUnmounted } from './data-disk.ts'
 import { kubeVipImage, standbyFolder } from './kube-vip.ts'
 import * as paths from './paths.ts'
 import { editsFile, inheritedEditsFile, manifestsIn } from './paths.ts'
@@ -72,13 +73,15 @@ export interface HostFacts {
   certificateNames: string[]
   /** Who issued the apiserver's certificate, if the cluster's CA did not. */
   foreignIssuer?: string | undefined
-  /** Certificates that expire within 30 days, and those of them that have expired. */
+  /** Certificates that expire within 30 days, and those that have expired. Both include any that are not valid yet. */
   expiring: string[]
   expired: string[]
   /** The configuration of Holdfast's load balancer, if it is running. */
   balancer?: string | undefined
   /** The configuration of keepalived or nginx, if it runs for other nodes. */
   gateway?: string | undefined
+  /** Why its etcd data cannot be seen. */
+  unmounted?: string | undefined
   /** Does not start etcd without data. */
   isGuarded: boolean
   /** The time since the last backup, or since the host could first take one. */
@@ -102,7 +105,7 @@ const wholeFiles = [
   ...masterManifests.flatMap(paths.manifestPlaces),
   ...masterManifests.map(spareManifest),
   ...[paths.copiedList, paths.guardFile, paths.settingsFile, paths.installedFile, paths.statusFile],
-  ...[paths.balancerConfig, paths.gatewayConfig, paths.fingerprintFile, '/etc/hosts'],
+  ...[paths.balancerConfig, paths.gatewayConfig, paths.fingerprintFile, paths.memberFile, '/etc/hosts'],
 ]
 
 /** Private keys and proxy passwords never leave the host. */
@@ -113,6 +116,8 @@ text hostname "$(uname -n)"
 text networks "$(ip -o address | awk '{ print $4 }')"
 text routes "$(ip -o -4 route; ip -o -4 address)"
 text ports "$(ss -Hltn | awk '{ print $4 }')"
+text mounts "$(grep -v -e /kubelet/ -e ' /run/' /proc/mounts | awk '{ print "-", $2 }')"
+text fstab "$(awk '$1 !~ /^#/ { print "-", $2 }' /etc/fstab 2>/dev/null)"
 text cni "$(ls /etc/cni/net.d 2>/dev/null)"
 text proxy "$(cat /proc/$(systemctl show --property=MainPID --value kubelet)/environ 2>/dev/null | tr '\\0' '\\n' | sed -n '/^no_proxy=/Ip;s/^\\(https_proxy=\\)..*/\\1set/Ip')"
 text kubeadm "$(command -v kubeadm)"
@@ -157,7 +162,11 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
   const nowMs = Number(printed.get('clock')) * 1000
   const certificates = masterCertificates((file) => printed.get(file))
   const expiringBy = (ms: number): string[] =>
-    certificates.filter(({ expiresMs }) => expiresMs < ms).map(({ file }) => file.replace('pki/', ''))
+    certificates
+      .filter(
+        ({ certificate, expiresMs }) => expiresMs < ms || Date.parse(certificate.validFrom) > nowMs + 1000,
+      )
+      .map(({ file }) => file.replace('pki/', ''))
   const served = certificates.find(({ name }) => name === 'apiserver')
   const kubelet =
     certificateIn(printed.get('kubelet.conf')) ?? certificateIn(printed.get('kubelet-client-current.pem'))
@@ -217,6 +226,12 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     expired: expiringBy(nowMs),
     balancer: whileActive(paths.balancerUnit, paths.balancerConfig),
     gateway: whileActive(paths.gatewayUnit, paths.gatewayConfig),
+    unmounted: whyUnmounted({
+      dataFolder: dataFolderIn(pods),
+      memory: memberMemoryFormat.tryParse(printed.get(paths.memberFile) ?? '', paths.memberFile),
+      fstab: printed.get('fstab'),
+      mounts: printed.get('mounts'),
+    }),
     isGuarded,
     backupAgeMs: isGuarded
       ? nowMs - 1000 * Math.max(...[...lines('backups'), ...lines('since')].map(Number))

@@ -33,6 +33,9 @@ export const bootstrapMark = inKubernetes('holdfast-founding')
 /** Exists until a cluster that `restore` bootstrapped has the backup's data. */
 export const placeholderMark = inKubernetes('holdfast-placeholder')
 
+/** The certificates, keys and kubeconfigs that the last renewal replaced. */
+export const previousCertificates = inKubernetes('holdfast-previous-certificates')
+
 /** Exists on masters and spares until a rotation has finished. */
 export const rotationFile = (keys: RotatedKeys): string => inKubernetes(`holdfast-rotate-${keys}.json`)
 /** Exists on masters and spares once the CAs or the service account signing key have been rotated. */
@@ -67,6 +70,8 @@ export const balancerConfig = `${balancerFolder}/etc/haproxy.cfg`
 export const balancerIdentity = `${balancerFolder}/etc/check.pem`
 /** On a master, this script loads the nftables table that redirects its API port to its load balancer. */
 export const redirect = { script: inKubernetes('holdfast-redirect.sh'), table: 'holdfast-api' } as const
+/** The nftables table that closes the port of an apiserver whose etcd is not a voter. */
+export const strayTable = 'inet holdfast-stray'
 export const gatewayFolder = `${stateFolder}/gateway`
 export const gatewayConfig = `${gatewayFolder}/etc/gateway.conf`
 
@@ -86,6 +91,7 @@ export const statusFile = '/run/holdfast/agent.json'
 
 export const unitFile = (name: string): string => `/etc/systemd/system/${name}`
 export const agentUnit = 'holdfast-agent.service'
+export const workloadsUnit = 'holdfast-workloads.service'
 export const balancerUnit = 'holdfast-balancer.service'
 export const gatewayUnit = 'holdfast-gateway.service'
 /** Provides pod networking on a host that has no agent. */

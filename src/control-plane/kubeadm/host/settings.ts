@@ -103,6 +103,7 @@ export function isSameSettings(one: AgentSettings, other: AgentSettings | undefi
       spec.balancer,
       spec.repair,
       spec.periodicTrial,
+      spec.agents,
       spec.etcd.autoDefrag,
       spec.recycleBin,
       hosts,

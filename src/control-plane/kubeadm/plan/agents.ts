@@ -61,6 +61,7 @@ export function planAgentStart(
 }
 
 function describeHealing({ spec }: ClusterSpec): string {
+  if (spec.agents?.dryRun) return 'in this dry run, it only reports what it would renew, defragment or heal'
   if (!healingOf(spec)?.isEnabled) return 'self-healing is disabled unless you set `repair: {enabled: true}`'
   return hasSpares(spec.hosts ?? [])
     ? 'self-healing is enabled: a spare replaces a failed master'

@@ -27,7 +27,9 @@ import {
   spareManifests,
   specFile,
   stateFolder,
+  strayTable,
   unitFile,
+  workloadsUnit,
 } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 import { readSpecCache } from '../host/revision.ts'
@@ -53,7 +55,6 @@ WantedBy=multi-user.target
 `
 
 const removeReportTimeoutMs = 15_000
-const workloadsUnit = 'holdfast-workloads.service'
 /** Before there was an agent, these took backups. */
 const legacy = {
   backups: ['holdfast-backup.timer', 'holdfast-backup.service'],
@@ -98,17 +99,12 @@ export async function startAgents(context: StepContext, names: readonly string[]
       .then((archive) => importImages(host, archive))
       .catch(() => {})
     await host.writeFile(unitFile(agentUnit), unit, { mode: 0o644 })
-    // Stopped first: an agent with old settings must not look up to date if this is interrupted.
-    await removeUnits(host, {
-      stop: [agentUnit, workloadsUnit],
-      remove: legacy.backups,
-      files: [legacy.script],
-    })
+    await removeUnits(host, { remove: legacy.backups, files: [legacy.script] })
     // Settings without a spec would look like a lost file, and the host may have been offline when it was stored.
     if (settings.spec && base) await writeCopy(host, base)
-    await host.writeFile(settingsFile, settingsFormat.write(settings))
     if (!context.masters.some(({ name }) => name === node.name)) await host.run(['rm', '-f', specFile])
-    await host.run(['systemctl', 'enable', '--now', '--quiet', agentUnit]).catch(() => notStarted(host))
+    if (!(await agents.run(host, 'start-agent', { settings: settingsFormat.write(settings) })))
+      await notStarted(host)
     if (hasPodNetwork)
       await removeUnits(host, { remove: [frozenNetwork.unit], files: [frozenNetwork.script] })
   })
@@ -180,7 +176,8 @@ export async function removeAgent({ agents }: Pick<StepContext, 'agents'>, host:
       legacy.script,
     ],
   })
-  await host.run(['nft', `delete table ${reservedPortsTable}`]).catch(() => {})
+  for (const table of [reservedPortsTable, strayTable])
+    await host.run(['nft', `delete table ${table}`]).catch(() => {})
   await host.run(['rmdir', '/opt/holdfast', '/etc/holdfast', stateFolder]).catch(() => {})
 }
 

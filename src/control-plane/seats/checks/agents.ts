@@ -2,16 +2,18 @@ import { nodeLeasesPath } from '../../../base/constants.ts'
 import type { Lease } from '../../../kube/api/objects.ts'
 import {
   copiesPart,
+  dryRunPart,
   type Heartbeat,
   inUnits,
   policiesPart,
   repairDuty,
   repairsIn,
+  stuckPart,
   workloadsPart,
 } from '../../../state/store/heartbeats.ts'
 import { asWarning, type Check, failed, outcome, passed, warned } from '../../checks/check.ts'
 import type { CheckContext } from '../../checks/context.ts'
-import { reportedErrors } from '../../checks/rules.ts'
+import { dryRunNotes, reportedErrors } from '../../checks/rules.ts'
 
 export async function masterHeartbeats(context: CheckContext): Promise<Heartbeat[]> {
   const masters = (await context.inventory()).machines.filter(({ role }) => role === 'master')
@@ -58,6 +60,28 @@ export const noRepairs: Check = {
       ),
     ]
     return asWarning(outcome(notes, 'no machine is reported as unhealthy'))
+  },
+}
+
+/** What agents have given up, or would do without a dry run. */
+export const automaticActions: Check = {
+  name: 'actions',
+  title: 'Agents act on what they find',
+  async run(context) {
+    const machines = (await context.inventory()).machines.filter(({ state }) => state === 'running')
+    const reports = (await Promise.all(machines.map(({ id }) => context.heartbeat(id)))).flatMap(
+      (one) => one ?? [],
+    )
+    const notes = reports.flatMap(({ machine, waiting }) =>
+      Object.entries(waiting).flatMap(([part, why]) =>
+        part.startsWith(stuckPart('')) || part.startsWith(dryRunPart(''))
+          ? `${machine}: ${part}: ${why}`
+          : [],
+      ),
+    )
+    return asWarning(
+      outcome([...dryRunNotes(context.declaration.cluster), ...notes], 'no agent has given up'),
+    )
   },
 }
 

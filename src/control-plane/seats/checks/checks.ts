@@ -13,7 +13,7 @@ import { type CheckContext, createCheckContext } from '../../checks/context.ts'
 import { apiChecks } from '../../checks/list.ts'
 import { runChecks, waitForChecks } from '../../checks/run.ts'
 import type { Upkeep } from '../../control-plane.ts'
-import { agentsReport, noManifestCopies, noRepairs, workloadsRun } from './agents.ts'
+import { agentsReport, automaticActions, noManifestCopies, noRepairs, workloadsRun } from './agents.ts'
 import { recentBackups } from './backups.ts'
 import { sameData, spaceOnDisks } from './etcd.ts'
 import { clusterChecks } from './list.ts'
@@ -57,6 +57,7 @@ export async function checkSeats(
         nothingUnfinished,
         ...(cloud.placeWorkers ? [volumeZones] : []),
         agentsReport,
+        automaticActions,
         noManifestCopies,
         workloadsRun,
         ...apiChecks,

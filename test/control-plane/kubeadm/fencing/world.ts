@@ -201,6 +201,7 @@ export function newWorld(masters: number, workers: number, onHappening: (happeni
           if (reason === 'EtcdNeedsOperator') onHappening({ what: 'warning', host: named(name), by: node })
         },
         nowMs: () => world.nowMs,
+        permits: async (_, reason) => reason !== undefined,
       } as never,
     )
     agents.set(node, agent)

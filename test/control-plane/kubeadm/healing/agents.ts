@@ -9,6 +9,7 @@ import {
   ownMember,
   promoteMember,
   put,
+  refuseIfFull,
   removeMember,
   runRaft,
   serves,
@@ -65,6 +66,7 @@ function startAgent(world: World, self: Host): Host['agent'] {
   return {
     tick: () => void (isTicking || round()),
     notes: () => [...own.notes(), ...(power?.notes() ?? [])],
+    isStray: own.isStray,
     isStalled: false,
   }
 }
@@ -119,11 +121,13 @@ function clientOf(world: World, self: Host, via: Host): PoolEtcd {
     range: async () => ({ items: [...entry().keys.values()] }),
     async put(key, value) {
       entry()
+      refuseIfFull(world)
       checkReport(world, via)
       put(world, via, key, value)
     },
     async putIfRevision(key, value, modRevision) {
       await stall(world, self, false)
+      refuseIfFull(world)
       if ((entry().keys.get(key)?.modRevision ?? 0) !== modRevision) return false
       put(world, via, key, value)
       return true
@@ -225,6 +229,7 @@ function simulatedHost(world: World, self: Host): HealingHost {
       checkOwnStep(world, self, step)
       takeStep(world, self, step)
     },
+    permits: async (_, reason) => reason !== undefined && !world.layout.isDryRun,
     disconnect: async () => {},
     demote: async () => {},
     recordEvent: (reason, _, host) =>

@@ -58,6 +58,8 @@ const failures: Record<string, Change> = {
     Object.assign(host, { isDead: true, pause: undefined })
     endAgent(world, host)
   },
+  'fills-etcd': (world) => Object.assign(world, { isFull: true }),
+  'empties-etcd': (world) => Object.assign(world, { isFull: false }),
   freezes: sets({ isFrozen: true }),
   returns: (world, host) => (host.isDead ? boot(world, host) : Object.assign(host, { isFrozen: false })),
   'is-cut-off': (world, host, _, group) =>

@@ -239,7 +239,7 @@ export const mutants: Record<string, Mutant> = {
     /x,y power.*[xy] dies/,
   ),
   'a master is powered on without quorum': without(
-    agent('fencing-undo'),
+    agent('../fencing/fencing-undo'),
     '!mayBeOff(entries[name])',
     'true',
     'dies is-cut-off',

@@ -2,7 +2,7 @@ import { powerKeeper } from '../../../../src/control-plane/kubeadm/agent/fencing
 import { powerUndoer } from '../../../../src/control-plane/kubeadm/agent/fencing/fencing-undo.ts'
 import type { Healer } from '../../../../src/control-plane/kubeadm/agent/healing/healing.ts'
 import { declaration } from '../fencing/world.ts'
-import { put, runRaft, serves } from './raft.ts'
+import { put, refuseIfFull, runRaft, serves } from './raft.ts'
 import { checkRelease, checkSwitchOff } from './rules.ts'
 import { boot, dials, endAgent, type Host, hostNamed, runs, tickMs, type World } from './world.ts'
 
@@ -44,6 +44,7 @@ function apiOf(world: World, self: Host) {
     },
     get: async (path: string) => nodeOf(hostAt(path)),
     async patch(path: string, { spec: { taints } }) {
+      refuseIfFull(world)
       const host = hostAt(path)
       if (taints.length > 0) checkRelease(world, host)
       world.events.push(`${self.name} ${taints.length > 0 ? 'releases' : 'restores'} ${host.name}`)
@@ -80,6 +81,7 @@ export function powerControl(world: World, self: Host, pool: readonly object[], 
   const etcd = {
     get: async (key: string, options?: object) => read(key, options),
     async putIfRevision(key: string, value: string, modRevision: number) {
+      refuseIfFull(world)
       const isCurrent = (read(key)?.modRevision ?? 0) === modRevision
       if (isCurrent) put(world, self, key, value)
       return isCurrent
@@ -96,6 +98,7 @@ export function powerControl(world: World, self: Host, pool: readonly object[], 
     kubeletAnswers: async ({ name }) =>
       runs(world, hostNamed(world, name)) && dials(world, self, hostNamed(world, name), 2379),
     recordEvent: () => {},
+    permits: async (_, reason) => reason !== undefined && !world.layout.isDryRun,
     nowMs: () => world.nowMs,
   }
   const settings = { node: self.name, declaration, pool }

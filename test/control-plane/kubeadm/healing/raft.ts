@@ -1,4 +1,5 @@
 import { majority } from '../../../../src/core/quorum/majority.ts'
+import { EtcdError } from '../../../../src/kube/etcd/errors.ts'
 import {
   dials,
   type Entry,
@@ -244,4 +245,9 @@ export function moveLeader(world: World, to: Host | undefined): Refusal {
   to.match = new Map()
   runRaft(world)
   return undefined
+}
+
+/** A full etcd rejects every write of a key. */
+export function refuseIfFull(world: World): void {
+  if (world.isFull) throw new EtcdError('no-space', 8, 'etcd', 'database space exceeded')
 }

@@ -32,6 +32,7 @@ function layoutIn(line: string): Layout {
     zones: after('zones'),
     hasPower,
     isOldEtcd,
+    isDryRun: line.includes('dry-run'),
     isReversed: line.includes('reversed'),
     afterMs: durationMs(after('after') ?? '5m'),
   }
@@ -93,6 +94,7 @@ export async function play([first, ...lines]: readonly string[]): Promise<{
 
   async function follow(line: string): Promise<string[]> {
     if (line.startsWith('pass ')) return [...(await pass(durationMs(line.slice(5)))), ...notesOf(healed)]
+    if (line === 'closed') return healed.pool.filter(({ agent }) => agent?.isStray()).map(({ name }) => name)
     if (line === 'voters') return votersIn(healed)
     if (line === 'settle') {
       onAll(beforeSettling)

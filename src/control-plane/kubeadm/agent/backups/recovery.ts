@@ -17,10 +17,10 @@ import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../../../../kube/kubeadm/static-pod.ts'
 import * as paths from '../../host/paths.ts'
 import { withoutBootstrap } from '../../manifests/etcd-guard.ts'
+import { forgetCluster, readMemory, refuseUnmounted, whyDiskUnmounted } from '../master/data-disk.ts'
 import { clusterUuid, copyEtcdTools, ownMember, shortfallMb } from '../master/etcd.ts'
 import { setAside } from '../master/master.ts'
 import { startKubeVip } from '../master/other-pods.ts'
-import { forgetCluster, readMemory } from '../master/own-state.ts'
 import {
   keptManifests,
   killPods,
@@ -48,6 +48,8 @@ export interface MemberFiles {
   /** The ID of that etcd cluster. */
   followedId?: string | undefined
   dataFolder: string
+  /** Why the data cannot be seen. */
+  unmounted?: string | undefined
   /** All data on this host that etcd could be recovered from. */
   copies: (Omit<Copy, 'where'> & { folder: string; clusterId?: string | undefined })[]
 }
@@ -65,7 +67,8 @@ export async function findCopies(): Promise<MemberFiles | null> {
   const setAsideFolders = [...pathsIn(dataFolder, 'set-aside-'), ...pathsIn(paths.stateFolder, 'etcd-2')]
     .sort((one, other) => statSync(other).mtimeMs - statSync(one).mtimeMs)
     .slice(0, maxSetAsideCopies)
-  if (isSpare && setAsideFolders.length === 0) return null
+  const unmounted = await whyDiskUnmounted()
+  if (isSpare && setAsideFolders.length === 0 && !unmounted) return null
   await copyEtcdTools()
   const memory = await readMemory()
   const copies: MemberFiles['copies'] = []
@@ -100,6 +103,7 @@ export async function findCopies(): Promise<MemberFiles | null> {
     followed: memory?.generation,
     followedId: memory?.clusterId,
     dataFolder,
+    unmounted,
     copies,
   }
 }
@@ -237,6 +241,7 @@ async function logsOwnRemoval(folder: string): Promise<boolean> {
  */
 export async function checkDiskSpace({ sizeBytes }: { sizeBytes: number }): Promise<void> {
   const folders = [paths.stateFolder, dataFolderIn(keptManifests())] as const
+  await refuseUnmounted()
   await discardData()
   for (const folder of folders) makeFolder(folder)
   const copies = statSync(folders[0]).dev === statSync(folders[1]).dev ? 2 : 1
@@ -263,6 +268,7 @@ export async function discardData(): Promise<void> {
 export async function prepareData({ flags }: { flags: readonly string[] }): Promise<void> {
   const folder = dataFolderIn(keptManifests())
   const timeoutMs = timeLimitMs(statSync(paths.recoverySnapshot).size)
+  await refuseUnmounted()
   await rm(`${folder}/next`, { recursive: true, force: true })
   makeFolder(folder)
   await command(
@@ -277,6 +283,7 @@ export async function prepareData({ flags }: { flags: readonly string[] }): Prom
 /** Activates the staged data. @returns the directory with the old data */
 export async function placeData(): Promise<string | undefined> {
   const folder = dataFolderIn(keptManifests())
+  await refuseUnmounted()
   if (processOf('etcd') !== undefined) throw new Error('etcd is still running')
   if (!existsSync(`${folder}/next/member`)) throw new Error(`no new data found in ${folder}/next`)
   // etcd is already stopped, so this needs no extra restart.
@@ -292,11 +299,13 @@ export async function placeData(): Promise<string | undefined> {
   return old
 }
 
-/** Moves these manifests back, unless a newer one has been written since. */
+/** Moves these manifests back, unless a newer one has been written since. etcd never starts without its data. */
 export async function resumePods({ pods }: { pods: readonly Component[] }): Promise<void> {
   for (const pod of pods) {
     const kept = manifestPath(pod, paths.recoveryManifests)
-    await (existsSync(manifestPath(pod)) ? rm(kept, { force: true }) : moveIfThere(kept, manifestPath(pod)))
+    const lacksData = pod === 'etcd' && !existsSync(`${dataFolderIn(keptManifests())}/member`)
+    if (existsSync(manifestPath(pod))) await rm(kept, { force: true })
+    else await moveIfThere(kept, lacksData ? paths.manifestWithoutData : manifestPath(pod))
   }
 }
 

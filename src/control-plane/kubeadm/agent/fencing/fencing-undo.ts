@@ -20,6 +20,7 @@ import {
  * on its local member's copy of the record. That copy may be stale, so workers are skipped: an operator may have
  * cordoned them since.
  * @returns one round, which must not overlap the next
+ * @action fence-host
  */
 export function powerUndoer(
   { node, pool = [] }: AgentSettings,

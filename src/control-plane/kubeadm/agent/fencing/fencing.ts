@@ -1,7 +1,8 @@
+import { type Gate, gate } from '../../../../agent/actions/gate.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
 import { ownApi } from '../../../../agent/node/own-api.ts'
 import { sha256Of } from '../../../../base/digest.ts'
-import { messageOf } from '../../../../base/errors.ts'
+import { hasCode, messageOf } from '../../../../base/errors.ts'
 import { localHost } from '../../../../base/exec/local.ts'
 import { type Format, jsonFormat } from '../../../../base/format.ts'
 import { mapLimit } from '../../../../base/pool.ts'
@@ -9,7 +10,7 @@ import { mapOf, number, object, oneOf, optional, string } from '../../../../base
 import { readIfThere } from '../../../../base/system/files.ts'
 import { confirmBmcs } from '../../../../core/healing/bmc.ts'
 import type { HealingNote, Leadership } from '../../../../core/healing/leadership.ts'
-import { decidePower } from '../../../../core/healing/power.ts'
+import { decidePower, mayBeOff, type PowerDecision } from '../../../../core/healing/power.ts'
 import {
   advanceWatch,
   type PowerEntry,
@@ -58,6 +59,7 @@ export interface PowerDependencies extends FenceDependencies {
   api(): Promise<KubeApi>
   controls(): Promise<ReadonlyMap<string, PowerControl>>
   kubeletAnswers: typeof kubeletAnswers
+  permits: Gate['permits']
 }
 
 export const ownDependencies = (): PowerDependencies => ({
@@ -65,6 +67,7 @@ export const ownDependencies = (): PowerDependencies => ({
   api: ownApi(inKubernetes('admin.conf')),
   controls: ownControls,
   kubeletAnswers,
+  permits: gate.permits,
   recordEvent,
   nowMs: () => performance.now(),
 })
@@ -86,12 +89,17 @@ export function powerKeeper(
   /** Most clusters have no fencing, so etcd is queried only once. */
   let isUnused = false
   let last: { watch: PowerWatch; atMs: number; revision: number } | undefined
+  /** What a full etcd has rejected. A power cycle continues from it, so that no host stays off. */
+  let unsaved: { value: string; modRevision: number } | undefined
 
   return async (leadership) => {
-    if (!leadership || !healing?.isEnabled) return []
+    if (!leadership || !healing?.isEnabled)
+      return dependencies.permits('fence-host', undefined).then(() => [])
     const controls = await dependencies.controls()
     if (controls.size === 0 && isUnused) return []
-    const stored = await etcd.get(powerKey)
+    const found = await etcd.get(powerKey)
+    if (unsaved?.modRevision !== (found?.modRevision ?? 0)) unsaved = undefined
+    const stored = unsaved ?? found
     const {
       writer,
       hosts: entries = {},
@@ -111,17 +119,36 @@ export function powerKeeper(
     last = { watch, atMs, revision }
     const known = new Map(Object.entries(boots))
     const confirmed = confirmBmcs(known, hosts)
-    const { record: next, steps, notes } = decidePower({ ...observation, ...watch, ...healing, confirmed })
+    const decide = (hold: string | undefined): PowerDecision =>
+      decidePower({ ...observation, ...watch, ...healing, confirmed, leadership: { ...leadership, hold } })
+    const decision = decide(leadership.hold)
+    const starting = decision.steps
+      .filter(
+        (step) => step.do === 'switch-off' || (step.do === 'release' && !mayBeOff(record.get(step.host))),
+      )
+      .map(({ host }) => `${host} is unreachable`)
+    const mayStart = await dependencies.permits('fence-host', starting.join(', ') || undefined)
+    const {
+      record: next,
+      steps,
+      notes,
+    } = mayStart || starting.length === 0 ? decision : decide('this is a dry run')
     announce(notes.filter(({ needsOperator }) => needsOperator))
     // Leadership is not a lock. If two agents decide concurrently, only one can store its record.
     const text =
-      (next || confirmed !== known) &&
+      (next || unsaved || confirmed !== known) &&
       powerRecordFormat.write({
         writer: settings.node,
         hosts: Object.fromEntries(next ?? record),
         confirmed: Object.fromEntries(confirmed),
       })
-    if (text && !(await etcd.putIfRevision(powerKey, text, revision))) return notes
+    const store = (value: string): Promise<boolean> =>
+      etcd.putIfRevision(powerKey, value, revision).catch((error: unknown) => {
+        if (!hasCode(error, 'etcd-no-space')) throw error
+        if (!mayStart) unsaved = { value, modRevision: revision }
+        return !mayStart
+      })
+    if (text && !(await store(text))) return notes
     // Start the calls first, so that they finish before the next leader stops waiting for them.
     for (const { do: action, host } of steps) {
       const [control, { boot = '' } = {}] = [controls.get(host), hosts.find(({ name }) => name === host)]

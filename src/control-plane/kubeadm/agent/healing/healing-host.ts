@@ -1,3 +1,4 @@
+import type { Gate } from '../../../../agent/actions/gate.ts'
 import type { recordEvent } from '../../../../agent/events/record.ts'
 import type { ClusterMemory } from '../../../../core/healing/cluster.ts'
 import type { OwnState, OwnStep } from '../../../../core/healing/own.ts'
@@ -43,6 +44,7 @@ export interface HealingHost {
   disconnect(address: string): Promise<void>
   /** Removes the control-plane label from these hosts. */
   demote(hosts: readonly string[]): Promise<void>
+  permits: Gate['permits']
   recordEvent: typeof recordEvent
   reportWaiting(part: string, reason: string | undefined): void
 }

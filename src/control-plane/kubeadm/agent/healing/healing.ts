@@ -23,6 +23,8 @@ export interface Healer {
   isLeaderless(): boolean
   /** At the last tick, the cluster had quorum, and the local etcd responded but was not one of its healthy voters. */
   hasStrayEtcd(): boolean
+  /** Whether its apiserver must not serve, as of the last observation. Undefined before the first. */
+  isStray(): boolean | undefined
   notes(): readonly HealingNote[]
 }
 
@@ -51,6 +53,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
   const [steps, lasting] = [stepRunner(host), lastingNotes(host)]
   let last: Outcome = {}
   let notes: HealingNote[] = []
+  let isStray: boolean | undefined
 
   /** Publishes this host's report and starts its next step. */
   async function follow(
@@ -105,7 +108,8 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
       pause,
     }
     const step = decideOwn(own, pool)
-    if (step && !wasBusy) steps.start(() => host.takeStep(step, pool.members))
+    if ((await host.permits('change-role', step?.replaceAll('-', ' '))) && step && !wasBusy)
+      steps.start(() => host.takeStep(step, pool.members))
     await pool.report(report)
     return report
   }
@@ -124,7 +128,8 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     // A member that fails a probe counts as unreachable from the start of that probe.
     const atMs = host.nowMs()
     const [probes, memory] = await Promise.all([host.probe(), host.readMemory()])
-    const { pool, doubt } = await observe(probes, memory)
+    const { pool, doubt, isStray: found } = await observe(probes, memory)
+    isStray = found
     if (!pool) return followNone(doubt)
     const isBehind = await host.catchUp(pool.client, !wasBusy)
     const report = await follow(pool, probes, memory, { wasBusy, isBehind })
@@ -154,6 +159,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
         throw error
       }
       const { leading, warnings = [] } = last
+      if (!leading) await host.permits('fail-over', undefined)
       const [alarms, plans] = [true, false].map((is) =>
         (leading?.notes ?? []).filter(({ needsOperator }) => !!needsOperator === is),
       )
@@ -164,6 +170,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     leadership: () => last.leading?.leadership,
     isLeaderless: () => last.isLeaderless ?? false,
     hasStrayEtcd: () => last.hasStrayEtcd ?? false,
+    isStray: () => isStray,
     notes: () => notes,
   }
 }

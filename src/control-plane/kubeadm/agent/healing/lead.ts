@@ -48,10 +48,13 @@ export function leader(
     last = { watch, term, atMs }
     const situation = { ...pool, ...watch, self, afterMs, etcdVersion, isBooting, isDrilled }
     const { step: decided, record, notes } = decideHealing(situation)
+    const isPermitted = await host.permits('fail-over', decided && describeStep(decided))
     // Leadership is not a lock. If two agents decide concurrently, only one can store its record.
-    const isStored = !record || (await pool.store(record))
+    const isStored = (isPermitted || !decided) && (!record || (await pool.store(record)))
+    // etcd accepts only one learner, so filling a recorded vacancy is safe without another record.
+    const fillsVacancy = pool.isFull && pool.record.swap && isPermitted && decided?.do !== 'remove'
     // An agent that has stalled must not act on its stale observation.
-    const step = isStored && host.nowMs() - atMs < noticeMs ? decided : undefined
+    const step = (isStored || fillsVacancy) && host.nowMs() - atMs < noticeMs ? decided : undefined
     const problem = step && (await takeStep(step, pool, options, host).then(() => undefined, messageOf))
     const removed = step?.do === 'remove' && !problem ? [step.host] : []
     const mayDemote = !whyPaused(pool) && !pool.rival && !manualChangeIn(pool)
@@ -71,6 +74,11 @@ export function leader(
     }
   }
 }
+
+const describeStep = (step: HealingStep): string =>
+  step.do === 'remove'
+    ? `remove ${step.host}, because ${step.why}`
+    : `${step.do.replace('-', ' ')} ${step.host}`
 
 /** etcd briefly rejects some steps, such as adding a learner right after a reconnect. The next tick decides again. */
 async function takeStep(

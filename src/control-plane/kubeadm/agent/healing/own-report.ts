@@ -12,9 +12,10 @@ import { dataFolderIn, imagesIn, type Manifests, versionIn } from '../../../../k
 import { manifestsFolder, stateFolder } from '../../host/paths.ts'
 import { forcesNewCluster } from '../../manifests/etcd-guard.ts'
 import { fingerprintsOf } from '../../manifests/fingerprint.ts'
+import { readMemory, whyDiskUnmounted } from '../master/data-disk.ts'
 import { shortfallMb } from '../master/etcd.ts'
 import { provideImages, runtimeResponds } from '../master/kubeadm.ts'
-import { ownPause, readMemory, whyDataLost, whyUnmounted } from '../master/own-state.ts'
+import { ownPause, whyDataLost } from '../master/own-state.ts'
 import { ownManifests, readSpareManifests } from '../master/static-pods.ts'
 import { kubeletProblem } from '../node/kubelet-restarts.ts'
 import type { HealingHost } from './healing-host.ts'
@@ -90,7 +91,10 @@ async function whyNoSpace(manifests: Manifests, sizeBytes: number): Promise<stri
 /** Linux's O_TMPFILE. kubeadm requires an empty data directory, and an unnamed file is never left behind. */
 const unnamed = 0o20000000 | constants.O_DIRECTORY | constants.O_WRONLY
 
-/** A read-only or failing disk still reports free space. etcd often has a dedicated disk. @throws Error */
+/**
+ * A read-only or failing disk still reports free space. etcd often has a dedicated disk. @throws Error
+ * @action keep-files
+ */
 export async function testDisk(): Promise<void> {
   for (const folder of [existingFolder(readSpareManifests() ?? {}), stateFolder, dirname(manifestsFolder)])
     await writeIn(folder).catch((cause: unknown) => {
@@ -122,7 +126,7 @@ export function ownReporter(name: string, zone: string | undefined): HealingHost
     const manifests = { ...spare, ...running }
     const hasManifests = Object.keys(running).length > 0
     const isStandingBy = spare !== undefined && !hasManifests
-    const unmounted = whyUnmounted(memory)
+    const unmounted = state === 'serves' ? undefined : await whyDiskUnmounted(manifests)
     const { lacks, ...digests } = inspected(manifests, isStandingBy)
     // Without a recorded mount point, a missing mount would look like data loss.
     const mayHaveLost = memory && !unmounted && running.etcd && state === 'silent'

@@ -1,7 +1,9 @@
+import { hasCode } from '../../../../base/errors.ts'
 import {
   belongsTo,
   type ClusterMemory,
   chooseCluster,
+  isStray,
   type RunningEtcd,
   type ServingCluster,
 } from '../../../../core/healing/cluster.ts'
@@ -59,15 +61,16 @@ export interface ObservedPool extends Pool {
   generation: number
   isRecovered: boolean
   ownEtcd: OwnState['etcd']
-  /** @returns false if another agent has changed the record since this observation */
+  /** @returns false if another agent has changed the record since this observation, or etcd is full */
   store(record: HealingRecord): Promise<boolean>
   report(report: HostReport): Promise<void>
 }
 
 /** `doubt` explains why this host follows none of the clusters that have quorum. */
-export type PoolObservation =
+export type PoolObservation = { isStray: boolean } & (
   | { pool: ObservedPool; doubt?: undefined }
   | { pool?: undefined; doubt: string | undefined }
+)
 
 /** A report is written at least this often, and counts as recent for four times as long. */
 const reportEveryMs = 5_000
@@ -90,9 +93,20 @@ export function poolObserver(
     { modRevision: number; value: string; atMs: number; report: HostReport | undefined }
   >()
   let written = { text: '', atMs: 0 }
+  let isFull = false
+
+  /** A full etcd still serves reads and changes its members. */
+  function unlessFull(error: unknown): false {
+    if (!hasCode(error, 'etcd-no-space')) throw error
+    isFull = true
+    return false
+  }
 
   /** A report is recent if this agent saw it change recently, so no other host's clock matters. */
-  function reportOf(host: string, { items }: ReadCluster): Pick<PoolHost, 'report' | 'isReporting'> {
+  function reportOf(
+    host: string,
+    { items, isFailingOver }: ReadCluster,
+  ): Pick<PoolHost, 'report' | 'isReporting'> {
     const { value = '', modRevision = 0 } = items.get(reportKey(host)) ?? {}
     let last = seen.get(host)
     if (last?.modRevision !== modRevision) {
@@ -100,23 +114,27 @@ export function poolObserver(
       last = { modRevision, value, atMs: last ? nowMs() : Number.NEGATIVE_INFINITY, report }
       seen.set(host, last)
     }
-    return { report: last.report, isReporting: !!last.report && nowMs() - last.atMs < 4 * reportEveryMs }
+    // No host can write a newer report to a full etcd, and a failover must still finish.
+    const isRecent = nowMs() - last.atMs < 4 * reportEveryMs || (isFull && isFailingOver)
+    return { report: last.report, isReporting: !!last.report && isRecent }
   }
 
   async function write(client: PoolEtcd, report: HostReport): Promise<void> {
     const text = hostReportFormat.write(report)
     if (text === written.text && nowMs() - written.atMs < reportEveryMs) return
-    await client.put(reportKey(self), text)
+    if ((await client.put(reportKey(self), text).catch(unlessFull)) === false) return
+    isFull = false
     written = { text, atMs: nowMs() }
   }
 
   return async (probes, memory) => {
     const running = probes.flatMap((probe) => runningEtcd(probe) ?? [])
     const serving = await readClusters(self, probes)
-    const choice = chooseCluster({ self, masters, memory, running, serving })
+    const evidence = { self, masters, memory, running, serving }
+    const choice = chooseCluster(evidence)
     if (!choice.cluster) {
       seen.clear()
-      return { doubt: choice.doubt }
+      return { doubt: choice.doubt, isStray: isStray(evidence, undefined) }
     }
     const { cluster, rival } = choice
     const { client, members, clusterId, generation, isRecovered, items, record } = cluster
@@ -129,18 +147,21 @@ export function poolObserver(
     )
     const own = running.find(({ host }) => host === self)
     const pool: ObservedPool = {
-      ...{ hosts, masters, rival, record, members, client, clusterId, generation, isRecovered },
+      ...{ hosts, masters, rival, record, members, client, clusterId, generation, isRecovered, isFull },
       stranger: unknownMemberProblem(probes, members),
       ownEtcd: describeOwn(own, hosts, cluster),
       store: (next) =>
-        client.putIfRevision(
-          recordKey,
-          healingRecordFormat.write({ ...next, generation, clusterId, raftIndex: cluster.raftIndex }),
-          items.get(recordKey)?.modRevision ?? 0,
-        ),
+        client
+          .putIfRevision(
+            recordKey,
+            healingRecordFormat.write({ ...next, generation, clusterId, raftIndex: cluster.raftIndex }),
+            items.get(recordKey)?.modRevision ?? 0,
+          )
+          .catch(unlessFull),
       report: (report) => write(client, report),
     }
-    return { pool }
+    const isVoter = hosts.some(({ name, member }) => name === self && member?.state === 'voter')
+    return { pool, isStray: isStray(evidence, { cluster, isVoter }) }
   }
 }
 

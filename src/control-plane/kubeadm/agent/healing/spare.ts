@@ -8,10 +8,11 @@ import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { dataFolderIn, type Manifests, translateManifest } from '../../../../kube/kubeadm/static-pod.ts'
 import { guardFile, spareManifests } from '../../host/paths.ts'
 import { withoutBootstrap } from '../../manifests/etcd-guard.ts'
+import { forgetCluster, refuseUnmounted } from '../master/data-disk.ts'
 import { guardEtcd } from '../master/etcd-guard.ts'
 import { endControlPlane, keepData, startPods } from '../master/master.ts'
 import { stopKubeVip } from '../master/other-pods.ts'
-import { forgetCluster, ownPause } from '../master/own-state.ts'
+import { ownPause } from '../master/own-state.ts'
 import { untilApiserverWorks } from '../master/restart.ts'
 import {
   keptManifests,
@@ -73,6 +74,7 @@ export async function joinEtcd({
   // An earlier agent's task has started it.
   if (ownManifests().etcd) return
   const manifests = preparedManifests()
+  await refuseUnmounted()
   const translation = {
     addresses: new Map(),
     flags: { 'initial-cluster': initialCluster, 'initial-advertise-peer-urls': peerUrl },

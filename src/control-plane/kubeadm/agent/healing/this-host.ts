@@ -1,4 +1,5 @@
 import { createSecureContext, type SecureContext } from 'node:tls'
+import { gate } from '../../../../agent/actions/gate.ts'
 import { runInTransientUnit } from '../../../../agent/duties/keep-backups.ts'
 import { readEtcdClientPki } from '../../../../agent/etcd/client-pki.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
@@ -14,7 +15,8 @@ import { demoteNode } from '../../../../kube/kubeadm/nodes.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { dataFolderIn, flagIn } from '../../../../kube/kubeadm/static-pod.ts'
 import type { PoolAddress } from '../../host/settings.ts'
-import { lockHolder, ownPause, readMemory, remember, uptimeMs } from '../master/own-state.ts'
+import { readMemory, remember } from '../master/data-disk.ts'
+import { lockHolder, ownPause, uptimeMs } from '../master/own-state.ts'
 import { keptManifests, ownManifests, readSpareManifests } from '../master/static-pods.ts'
 import type { HealingHost } from './healing-host.ts'
 import { portHolder, testLink } from './links.ts'
@@ -59,11 +61,13 @@ export function thisHost(
       const api = await ownApi(inKubernetes('admin.conf'))()
       for (const name of hosts) await demoteNode(api, name)
     },
+    permits: gate.permits,
     recordEvent,
     reportWaiting,
   }
 }
 
+/** @action change-role */
 async function takeStep(self: string, step: OwnStep, members: readonly EtcdMember[]): Promise<void> {
   if (step === 'stand-by') {
     await runInTransientUnit(step, { etcdManifest: ownManifests().etcd ?? '' })

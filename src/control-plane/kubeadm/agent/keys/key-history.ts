@@ -6,7 +6,10 @@ import { replaceText, textOf } from '../files.ts'
 
 export const ownKeyHistory = (): KeyHistory => keyHistoryIn(textOf(keyHistoryFile))
 
-/** Restores the cross-signed certificates in apiserver.crt. kubeadm drops them, including when it is run manually. */
+/**
+ * Restores the cross-signed certificates in apiserver.crt. kubeadm drops them, including when it is run manually.
+ * @action keep-files
+ */
 export async function keepCrossSigned(folder = inKubernetes('pki')): Promise<void> {
   const path = `${folder}/apiserver.crt`
   const present = existsSync(keyHistoryFile) && textOf(path)

@@ -13,6 +13,7 @@ import {
   balancerIdentity,
   balancerUnit,
   kubeletPaths,
+  previousCertificates,
   rotationFile,
   signerFile,
   spareManifests,
@@ -24,7 +25,8 @@ import { replaceText } from '../files.ts'
 import { restartKubelet } from '../master/restart.ts'
 import { isActive, manifestPath, ownManifests } from '../master/static-pods.ts'
 import { restartPods, rollBackSettings } from '../settings/settings.ts'
-import { allCertificates, reissueCertificates, trustInKubeconfigs } from './certificates.ts'
+import { trustInKubeconfigs } from './certificates.ts'
+import { allCertificates, reissueCertificates } from './renewal.ts'
 
 /** Idempotent tasks that rotate the keys on this host. */
 
@@ -64,7 +66,7 @@ export async function finishStage({
   })
   if (manifests.length > 0) await restartPods(Object.fromEntries(manifests))
   if (keys === 'ca' && stage === 'retire') {
-    await rm(signerFile, { force: true })
+    for (const path of [signerFile, previousCertificates]) await rm(path, { recursive: true, force: true })
     // The agent's etcd clients still trust the old CA.
     await restartAgent()
   }
@@ -76,9 +78,8 @@ async function followAuthorities(stage: RotationStage): Promise<void> {
   if (existsSync(spare)) await replaceText(spare, withSigner(await readFile(spare, 'utf8'), stage))
   if (stage !== 'sign') return trustInKubeconfigs()
   // All of them, because an interrupted kubeadm may have left a certificate with the wrong key.
-  await reissueCertificates(allCertificates())
-  // kubeadm does not fsync its files, and the stage is about to be recorded as finished.
-  await command('sync', ['--file-system', nodesAuthority])
+  const { failures } = await reissueCertificates(allCertificates())
+  if (failures.length > 0) throw new Error(failures.join('; '))
 }
 
 /** kubelet reloads the file automatically. */

@@ -52,7 +52,7 @@ async function resume(pod: Component): Promise<void> {
   if (port) await until(() => isListening(port), { timeoutMs: 30_000, everyMs: 300 })
 }
 
-/** Publishes that an operator has stopped this node, so that the leader does not fence it. */
+/** Publishes that an operator has stopped this node, so that the leader does not fence it. @action keep-files */
 export function stopPublisher(node: string): () => Promise<void> {
   const api = ownApi(inKubernetes('kubelet.conf'))
   let published: boolean | undefined

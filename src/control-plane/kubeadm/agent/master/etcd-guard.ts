@@ -1,18 +1,39 @@
+import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
+import { gate } from '../../../../agent/actions/gate.ts'
 import { command } from '../../../../agent/command.ts'
+import { runInTransientUnit } from '../../../../agent/duties/keep-backups.ts'
+import { recordEvent } from '../../../../agent/events/record.ts'
 import { readIfThere, writeDurably, writeIfChanged } from '../../../../agent/files.ts'
+import { isStopped } from '../../../../agent/stopped.ts'
 import { until } from '../../../../base/until.ts'
 import { fromKubeconfig } from '../../../../kube/api/api.ts'
+import { readLogOwner } from '../../../../kube/etcd/wal.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { dataFolderIn } from '../../../../kube/kubeadm/static-pod.ts'
-import { guardFile, manifestWithoutData, originalEtcdManifest } from '../../host/paths.ts'
+import {
+  guardFile,
+  manifestPlaces,
+  manifestWithoutData,
+  originalEtcdManifest,
+  stoppedManifests,
+} from '../../host/paths.ts'
 import { forcesNewCluster, withoutBootstrap } from '../../manifests/etcd-guard.ts'
+import { readMemory, whyDiskUnmounted } from './data-disk.ts'
 import { releaseVip } from './other-pods.ts'
-import { manifestPath, ownManifests, processOf, restartApiserver, writeManifest } from './static-pods.ts'
+import {
+  manifestPath,
+  moveIfThere,
+  ownManifests,
+  processOf,
+  restartApiserver,
+  writeManifest,
+} from './static-pods.ts'
 
 /**
  * If the etcd disk is not mounted, an empty member would take part in elections. So the manifest is moved aside before
- * kubelet starts, unless an administrator has pointed it at another data directory.
+ * kubelet starts, unless an administrator has pointed it at another data directory. `keepEtcdManifest` moves it back.
+ * @action guard-etcd
  */
 export async function guardEtcd(): Promise<void> {
   const [manifest, folder] = [manifestPath('etcd'), dataFolderIn(ownManifests())]
@@ -21,6 +42,44 @@ export async function guardEtcd(): Promise<void> {
 ExecStartPre=-/bin/sh -c '! grep -qsxE " *path: ${folder}/?" ${manifest} || [ -d ${folder}/member ] || mv ${manifest} ${manifestWithoutData}'
 `
   if (await writeIfChanged(guardFile, dropIn, 0o644)) await command('systemctl', ['daemon-reload'])
+}
+
+/** @returns why the manifest that the guard moved aside cannot return yet */
+async function whyWithoutData(): Promise<string | undefined> {
+  const folder = dataFolderIn(ownManifests())
+  const unmounted = await whyDiskUnmounted()
+  if (unmounted) return unmounted
+  const [owner, memory] = [await readLogOwner(folder), await readMemory()]
+  if (!owner) return `${folder} has no etcd log`
+  if (owner.clusterId === (memory?.clusterId ?? owner.clusterId)) return undefined
+  return `${folder} has another cluster's data. To start etcd with it, move ${manifestWithoutData} to ${manifestPath('etcd')}`
+}
+
+/** Undoes the guard. The manifest is stale if someone has written another, and waits if an operator has stopped etcd. */
+export async function returnEtcdManifest(): Promise<void> {
+  if (!existsSync(manifestWithoutData)) return
+  if (manifestPlaces('etcd').filter((path) => existsSync(path)).length > 1)
+    return moveIfThere(manifestWithoutData, inKubernetes('manifest-copies/etcd-without-data.yaml'))
+  const why = await whyWithoutData()
+  if (why) throw new Error(why)
+  await moveIfThere(
+    manifestWithoutData,
+    manifestPath('etcd', isStopped('etcd-main') ? stoppedManifests : undefined),
+  )
+}
+
+/** Needs neither quorum nor the API. @throws Error while etcd lacks its data */
+export async function keepEtcdManifest(): Promise<void> {
+  const isAside = existsSync(manifestWithoutData)
+  const isStale = isAside && existsSync(manifestPath('etcd'))
+  const why = isAside && !isStale ? await whyWithoutData() : await whyDiskUnmounted()
+  async function act(): Promise<void> {
+    await runInTransientUnit('return-etcd-manifest', {})
+    if (!isStale) recordEvent('EtcdManifestReturned', 'started etcd again, because its data is back')
+  }
+  const reason = isStale ? 'another manifest has replaced it' : 'the data is back'
+  await gate.attempt('return-etcd-manifest', isStale || (isAside && !why) ? { reason, act } : undefined)
+  if (why) throw new Error(why)
 }
 
 /** Restarts etcd with a manifest that cannot bootstrap a new cluster if the data is ever lost. */

@@ -3,11 +3,13 @@ import { copyFile, rename } from 'node:fs/promises'
 import { command, ctr, etcdToolsFolder } from '../../../../agent/command.ts'
 import { readEtcdClientPki } from '../../../../agent/etcd/client-pki.ts'
 import { readIfThere, writeDurably } from '../../../../agent/files.ts'
-import { messageOf } from '../../../../base/errors.ts'
+import { messageOf, succeeds } from '../../../../base/errors.ts'
 import { freeBytes, makeFolder, syncPath } from '../../../../base/system/files.ts'
 import { type EtcdClient, etcdClient } from '../../../../kube/etcd/client.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { flagIn, imageIn } from '../../../../kube/kubeadm/static-pod.ts'
+import type { LockStore } from '../../../../state/store/lock.ts'
+import { StoreConflictError } from '../../../../state/store/store.ts'
 import { uuidOf } from '../../pki/key-history.ts'
 import { ownKeyHistory } from '../keys/key-history.ts'
 import { keptManifests, ownManifests, processOf } from './static-pods.ts'
@@ -58,7 +60,10 @@ export async function copyEtcdTools(): Promise<void> {
   }
 }
 
-/** Only containerd can provide the binaries once the member has stopped, so every master copies them early. */
+/**
+ * Only containerd can provide the binaries once the member has stopped, so every master copies them early.
+ * @action keep-files
+ */
 export async function keepEtcdTools(): Promise<void> {
   if (processOf('etcd') !== undefined) await copyEtcdTools()
 }
@@ -110,3 +115,36 @@ const reserveBytes = 400e6
 /** How many more MB the directory's disk needs to hold a new member's data. Zero or less if the data fits. */
 export const shortfallMb = async (folder: string, dataBytes: number): Promise<number> =>
   Math.ceil((dataBytes + reserveBytes - (await freeBytes(folder))) / 1e6)
+
+/** Whether the local member is the leader, and the voters' client URLs. @throws EtcdError without quorum */
+export async function roleInEtcd(): Promise<{ leads: boolean; urls: string[] }> {
+  const client = await ownMember()
+  const [{ memberId, leaderId }, { members }] = await Promise.all([client.status(), client.memberList()])
+  const voters = members.filter(({ isLearner }) => !isLearner)
+  return { leads: memberId === leaderId, urls: voters.map(({ clientUrls }) => clientUrls[0] ?? '') }
+}
+
+export const isLeader = (): Promise<boolean> =>
+  roleInEtcd().then(
+    ({ leads }) => leads,
+    () => false,
+  )
+
+/** A removed member has stopped, and a learner rejects member list requests. */
+export const isVoter = (): Promise<boolean> => succeeds(roleInEtcd())
+
+/** Enough of a state store for a lock. Only its holder deletes one, right after reading it. @action keep-files */
+export const lockStore: LockStore = {
+  async get(key) {
+    const found = await ownKeys.get(key)
+    return found && { value: found.value, revision: found.modRevision }
+  },
+  async put(key, value, condition = { ifAbsent: true }) {
+    if (
+      !(await ownKeys.putIfRevision(key, value, 'ifRevision' in condition ? (condition.ifRevision ?? 0) : 0))
+    )
+      throw new StoreConflictError(key, `${key} has changed`)
+    return 0
+  },
+  delete: async (key) => void (await (await ownMember()).delete(key)),
+}

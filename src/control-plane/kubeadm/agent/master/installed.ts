@@ -1,3 +1,4 @@
+import { type Gate, gate as ownGate } from '../../../../agent/actions/gate.ts'
 import { startKeeper } from '../../../../agent/installed/keeper.ts'
 import type { Component } from '../../../../agent/installed/manifest.ts'
 import { print, reportWaiting } from '../../../../agent/program.ts'
@@ -39,22 +40,27 @@ export function installedKeeper(
  * @returns a check that evicts one pod if all share a node. It tries once per node count, because an administrator may
  * have pinned them.
  */
-export function dnsSpreader(): (api: Pick<KubeApi, 'list' | 'each' | 'create'>) => Promise<void> {
+export function dnsSpreader(
+  gate: Gate = ownGate,
+): (api: Pick<KubeApi, 'list' | 'each' | 'create'>) => Promise<void> {
   let triedWithNodes = 1
   return async (api) => {
     const { items } = await api.list<Pod>(`${dnsPodsPath}&resourceVersion=0`)
     const name = podToEvict(items)
-    if (name === undefined) return
+    if (name === undefined) return gate.attempt('spread-dns', undefined)
     let nodes = 0
     await api.each<Node>('/api/v1/nodes', (node) => {
       // Kubernetes removes its own taints shortly after a node becomes Ready.
       if (isReady(node) && !node.spec?.taints?.some(({ key }) => key.startsWith('node.kubernetes.io/')))
         nodes += 1
     })
-    const hasGrown = nodes > triedWithNodes
-    triedWithNodes = Math.max(1, nodes)
-    if (!hasGrown) return
-    print(`all CoreDNS pods are on ${items[0]?.spec?.nodeName}: evicting ${name}`)
-    await evictDnsPod(api, name)
+    triedWithNodes = Math.max(1, Math.min(triedWithNodes, nodes))
+    const reason = `all CoreDNS pods are on ${items[0]?.spec?.nodeName}`
+    const act = async (): Promise<void> => {
+      triedWithNodes = nodes
+      print(`${reason}: evicting ${name}`)
+      await evictDnsPod(api, name)
+    }
+    await gate.attempt('spread-dns', nodes > triedWithNodes ? { reason, act } : undefined)
   }
 }

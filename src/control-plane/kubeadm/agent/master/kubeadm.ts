@@ -37,16 +37,20 @@ export async function runtimeResponds(): Promise<boolean> {
   return succeeds(once(socket, 'connect')).finally(() => socket.destroy())
 }
 
-/** Runs kubeadm with a config file, so that it contacts neither the cluster nor the internet. */
+/** Runs kubeadm with a config file, so that it contacts neither the cluster nor the internet. @param root a chroot for it */
 export async function kubeadm(
   args: readonly string[],
   { configuration, identity }: KubeadmInput,
+  root = '',
 ): Promise<string> {
   const file = `/run/holdfast/kubeadm-${process.pid}.yaml`
-  await writeDurably(file, nodeConfiguration(configuration, { ...identity, criSocket: await criSocket() }))
-  return command('kubeadm', [...args, `--config=${file}`], { timeoutMs }).finally(() =>
-    rm(file, { force: true }),
+  await writeDurably(
+    root + file,
+    nodeConfiguration(configuration, { ...identity, criSocket: await criSocket() }),
   )
+  return command('kubeadm', [...args, `--config=${file}`, ...(root ? [`--rootfs=${root}`] : [])], {
+    timeoutMs,
+  }).finally(() => rm(root + file, { force: true }))
 }
 
 const pullTimeoutMs = 15 * 60_000

@@ -1,15 +1,21 @@
 import { existsSync } from 'node:fs'
+import { gate, type Remedy } from '../../../../agent/actions/gate.ts'
+import { command } from '../../../../agent/command.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
+import { sha256Of } from '../../../../base/digest.ts'
 import { readText, sendRequest } from '../../../../base/system/http.ts'
 import {
   apiPortIn,
+  hostIn,
   type Manifests,
   mainContainer,
+  ownApiserverUrl,
   type Probe,
   parsePod,
 } from '../../../../kube/kubeadm/static-pod.ts'
 import { balancerConfig } from '../../host/paths.ts'
-import { ownManifests, processOf, signal } from './static-pods.ts'
+import { isVoter } from './etcd.ts'
+import { ownManifests, processOf, signalProcess } from './static-pods.ts'
 
 /*
  * kubelet probes the apiserver at the master's own address. That routes to the load balancer, so a healthy apiserver
@@ -19,45 +25,57 @@ import { ownManifests, processOf, signal } from './static-pods.ts'
 export const probeEveryMs = 10_000
 const timeoutMs = 15_000
 
-type Limits = Record<'started' | 'starting', number>
-
-/** The failure thresholds: kubeadm's defaults, or the manifest's if they are higher. Pure. */
-export function limitsIn({ 'kube-apiserver': manifest = '' }: Manifests): Limits {
+/** How long a started and a starting apiserver may fail: kubeadm's defaults, or the manifest's if they are longer. Pure. */
+export function limitsIn({
+  'kube-apiserver': manifest = '',
+}: Manifests): Record<'startedMs' | 'startingMs', number> {
   const { livenessProbe, startupProbe } = mainContainer(parsePod(manifest), 'kube-apiserver')
-  const count = ({ failureThreshold = 3, periodSeconds = 10 }: Probe = {}): number =>
-    Math.ceil((failureThreshold * periodSeconds * 1000) / probeEveryMs)
-  const started = Math.max(8, count(livenessProbe))
-  return { started, starting: Math.max(24, started, count(startupProbe)) }
+  const limitMs = ({ failureThreshold = 3, periodSeconds = 10 }: Probe = {}): number =>
+    failureThreshold * periodSeconds * 1000
+  const startedMs = Math.max(80_000, limitMs(livenessProbe))
+  return { startedMs, startingMs: Math.max(240_000, startedMs, limitMs(startupProbe)) }
 }
 
-/** The probe state of one process. */
-export interface Liveness {
-  hasStarted: boolean
-  failures: number
-}
-
-/** Pure. */
-export const afterProbe = ({ hasStarted, failures }: Liveness, isAlive: boolean): Liveness =>
-  isAlive ? { hasStarted: true, failures: 0 } : { hasStarted, failures: failures + 1 }
-
-export const needsRestart = ({ hasStarted, failures }: Liveness, limits: Limits): boolean =>
-  failures >= limits[hasStarted ? 'started' : 'starting']
+/** Whether this process has the socket that a probe on loopback reaches. @param sockets the output of `ss`. Pure. */
+export const listensOnLoopback = (sockets: string, pid: number): boolean =>
+  sockets
+    .split('\n')
+    .some(
+      (line) =>
+        /^\S+ +\d+ +\d+ +(\*|0\.0\.0\.0|127\.0\.0\.1|\[::\]):/.test(line) && line.includes(`pid=${pid},`),
+    )
 
 /** Kills an apiserver that stays unhealthy, so that kubelet restarts it. */
 export function livenessKeeper(): () => Promise<void> {
-  const unknown: Liveness = { hasStarted: false, failures: 0 }
-  let last: { pid?: number | undefined; liveness: Liveness } = { liveness: unknown }
-  return async () => {
+  let last: { pid?: number | undefined; hasStarted: boolean } = { hasStarted: false }
+
+  async function findRemedy(): Promise<Remedy | undefined> {
     const pid = processOf('kube-apiserver')
-    if (pid === undefined || !existsSync(balancerConfig)) return
-    last = { pid, liveness: afterProbe(pid === last.pid ? last.liveness : unknown, await isAlive()) }
-    if (last.liveness.failures === 0) return
-    if (!needsRestart(last.liveness, limitsIn(ownManifests())) || processOf('kube-apiserver') !== pid) return
-    recordEvent(
-      'ApiserverRestarted',
-      `restarted the apiserver: it failed ${last.liveness.failures} probes in a row`,
-    )
-    signal('kube-apiserver', 'SIGKILL')
+    if (pid === undefined || !existsSync(balancerConfig)) return undefined
+    const [isSame, isUp] = [pid === last.pid, await isAlive()]
+    last = { pid, hasStarted: isUp || (isSame && last.hasStarted) }
+    if (isUp || !isSame) return undefined
+    const manifests = ownManifests()
+    const sockets = await command('ss', ['-Hltnp', `sport = :${apiPortIn(manifests)}`])
+    if (!listensOnLoopback(sockets, pid) || !(await isVoter())) return undefined
+    const reason = 'it keeps failing its probes'
+    return {
+      reason,
+      cause: sha256Of(manifests['kube-apiserver'] ?? ''),
+      afterMs: limitsIn(manifests)[last.hasStarted ? 'startedMs' : 'startingMs'],
+      async act() {
+        recordEvent('ApiserverRestarted', `restarted the apiserver: ${reason}`)
+        signalProcess(pid, 'SIGKILL')
+      },
+    }
+  }
+
+  return async () => {
+    await gate.attempt('restart-apiserver', await findRemedy())
+    if (existsSync(balancerConfig) && hostIn(ownApiserverUrl(ownManifests())) !== '127.0.0.1')
+      throw new Error(
+        "it has --bind-address, so this host's load balancer cannot use it, and nothing restarts it if it hangs. Remove the flag",
+      )
   }
 }
 

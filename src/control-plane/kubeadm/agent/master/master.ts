@@ -15,9 +15,9 @@ import { deletedWithMaster, masterFiles, nodesAuthority } from '../../manifests/
 import { copiedFiles, placeFiles } from '../files.ts'
 import { keepCrossSigned } from '../keys/key-history.ts'
 import { useLocalApiserver } from '../node/endpoint.ts'
+import { forgetCluster, refuseUnmounted } from './data-disk.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
 import { standbyKubeVip, startKubeVip, stopKubeVip } from './other-pods.ts'
-import { forgetCluster } from './own-state.ts'
 import { endPod, manifestPath, moveIfThere, ownManifests, writeManifest } from './static-pods.ts'
 
 const workersOwn = (file: string): string => `${file}.before-holdfast`
@@ -74,6 +74,7 @@ export async function keepData(dataFolder: string): Promise<void> {
  * member is still running, and the apiserver serves its stale data.
  */
 export async function startMember({ manifest }: { manifest: string }): Promise<void> {
+  await refuseUnmounted({ etcd: manifest })
   await endControlPlane()
   await rm(paths.spareManifests, { recursive: true, force: true })
   await keepData(dataFolderIn({ etcd: manifest }))
@@ -137,6 +138,7 @@ export async function forgetMaster({ keepsData }: { keepsData: boolean }): Promi
     paths.memberFile,
     paths.editsFile,
     paths.originalFolder,
+    paths.previousCertificates,
     paths.copiedList,
     paths.kubeadmFile,
   ])

@@ -57,7 +57,8 @@ export async function stopKubeVip(): Promise<void> {
 }
 
 /** Such pods usually read a certificate once, and would keep using it until it expires. kubelet restarts them. */
-export const restartCertificateUsers = (): Promise<void> => terminate(certificateUsers(staticPodProcesses()))
+export const restartCertificateUsers = (files = masterFiles): Promise<void> =>
+  terminate(certificateUsers(staticPodProcesses(), files))
 
 export interface PodProcess {
   pid: number
@@ -69,7 +70,7 @@ export interface PodProcess {
 }
 
 /** The processes that mount a master's certificates or kubeconfigs, except in control plane pods. Pure. */
-export function certificateUsers(processes: readonly PodProcess[]): PodProcess[] {
+export function certificateUsers(processes: readonly PodProcess[], files = masterFiles): PodProcess[] {
   const components = processes.filter(({ program }) =>
     masterManifests.some((name) => name.slice(0, 15) === program),
   )
@@ -81,7 +82,7 @@ export function certificateUsers(processes: readonly PodProcess[]): PodProcess[]
   return processes.filter(
     ({ podUid, mounts }) =>
       !components.some((component) => component.podUid === podUid) &&
-      sourcesIn(mounts).some((path) => masterFiles.some((file) => isWithin(file, path))),
+      sourcesIn(mounts).some((path) => files.some((file) => isWithin(file, path))),
   )
 }
 

@@ -1,32 +1,29 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { realpath, stat } from 'node:fs/promises'
+import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { stat } from 'node:fs/promises'
 import { command } from '../../../../agent/command.ts'
 import { findCorruption } from '../../../../agent/etcd/corruption.ts'
-import { readIfThere, writeIfChanged } from '../../../../agent/files.ts'
 import { rotatedKeys, stoppedFolder } from '../../../../base/constants.ts'
 import { isErrno, succeeds } from '../../../../base/errors.ts'
-import { type Format, jsonFormat } from '../../../../base/format.ts'
-import { boolean, number, object, optional, string } from '../../../../base/shape.ts'
-import type { ClusterMemory } from '../../../../core/healing/cluster.ts'
-import { isWithin } from '../../../../kube/kubeadm/paths.ts'
+import { runsAsRoot } from '../../../../base/system/process-owner.ts'
 import { dataFolderIn, flagIn, type Manifests } from '../../../../kube/kubeadm/static-pod.ts'
 import * as paths from '../../host/paths.ts'
-import { isActive, manifestPath, processOf } from './static-pods.ts'
+import { isActive, manifestPath, processOf, scanProcesses } from './static-pods.ts'
 
 /** The local state that healing depends on. */
 
 const namesIn = (folder: string): string[] => (existsSync(folder) ? readdirSync(folder) : [])
 
-const runsKubeadm = (): boolean =>
-  readdirSync('/proc').some((pid) => {
-    try {
-      return /^\d+$/.test(pid) && readFileSync(`/proc/${pid}/comm`, 'utf8') === 'kubeadm\n'
-    } catch (error) {
-      // The process has just exited, or belongs to another user.
-      if (isErrno(error, 'ENOENT', 'ESRCH', 'EACCES', 'EPERM')) return false
-      throw error
-    }
-  })
+/** Any user can give a process that name, and a pod may manage other clusters. */
+function runsKubeadm(): boolean {
+  const namespaceOf = (pid: number): string => readlinkSync(`/proc/${pid}/ns/mnt`)
+  const [first] = scanProcesses(
+    (pid, read) =>
+      read('comm') === 'kubeadm\n' &&
+      runsAsRoot(read('status')) &&
+      namespaceOf(pid) === namespaceOf(process.pid),
+  )
+  return first !== undefined
+}
 
 /** Who holds the operator lock on this host. */
 export async function lockHolder(): Promise<'drill' | 'operator' | undefined> {
@@ -52,63 +49,6 @@ export function uptimeMs(): number {
   const startTicks = readFileSync('/proc/1/stat', 'utf8').replace(/.*\) /s, '').split(' ')[19]
   return Number.parseFloat(readFileSync('/proc/uptime', 'utf8')) * 1000 - Number(startTicks) * 10
 }
-
-/** What a host recorded while it was healthy. */
-export interface MemberMemory extends ClusterMemory {
-  /** The mount point of the file system that holds the etcd data. */
-  mountPoint: string
-}
-
-export const memberMemoryFormat: Format<MemberMemory> = jsonFormat(
-  object<MemberMemory>({
-    generation: number,
-    clusterId: optional(string),
-    formerId: optional(string),
-    isSpare: optional(boolean),
-    mountPoint: string,
-  }),
-)
-
-export async function readMemory(): Promise<MemberMemory | undefined> {
-  const text = await readIfThere(paths.memberFile)
-  return text === undefined ? undefined : memberMemoryFormat.tryParse(text, paths.memberFile)
-}
-
-/** mountinfo writes a space as \040. */
-const mountPoints = (): string[] =>
-  readFileSync('/proc/self/mountinfo', 'utf8')
-    .split('\n')
-    .flatMap((line) => line.split(' ')[4] ?? [])
-    .map((path) =>
-      path.replaceAll(/\\(\d{3})/g, (_, code: string) => String.fromCharCode(Number.parseInt(code, 8))),
-    )
-
-/** Undefined on an I/O error, because the directory may be a symlink to the failing disk. */
-async function mountPointOf(manifests: Manifests): Promise<string | undefined> {
-  const folder = await realpath(dataFolderIn(manifests)).catch(
-    (error: unknown) => isErrno(error, 'ENOENT') && dataFolderIn(manifests),
-  )
-  if (!folder) return undefined
-  const [mountPoint = '/'] = mountPoints()
-    .filter((path) => isWithin(folder, path))
-    .sort((one, other) => other.length - one.length)
-  return mountPoint
-}
-
-/** Records nothing until the disk is known. @param manifests only if their data directory is on the right disk now */
-export async function remember(memory: ClusterMemory, manifests?: Manifests): Promise<void> {
-  const mountPoint = (manifests && (await mountPointOf(manifests))) ?? (await readMemory())?.mountPoint
-  if (mountPoint) await writeIfChanged(paths.memberFile, memberMemoryFormat.write({ ...memory, mountPoint }))
-}
-
-/** An operator's command has decided which cluster this host belongs to, so it follows the one that it finds next. */
-export const forgetCluster = (): Promise<void> => remember({ generation: 0 })
-
-/** An unmounted disk is not data loss, and a new member must not fill the underlying file system. */
-export const whyUnmounted = (memory: MemberMemory | undefined): string | undefined =>
-  memory && !mountPoints().includes(memory.mountPoint)
-    ? `${memory.mountPoint} is not mounted. If that is intended, remove ${paths.memberFile}`
-    : undefined
 
 /** Why a member that is down can never start again. */
 export async function whyDataLost(node: string, manifests: Manifests): Promise<string | undefined> {

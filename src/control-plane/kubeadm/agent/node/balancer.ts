@@ -22,7 +22,10 @@ export async function runningSocket(): Promise<string | undefined> {
   return existsSync(knownSocket) ? knownSocket : undefined
 }
 
-/** Closes connections to apiservers that are down. A no-op on workers that use a shared load balancer. */
+/**
+ * Closes connections to apiservers that are down. A no-op on workers that use a shared load balancer.
+ * @action keep-network
+ */
 export async function closeDeadSessions(): Promise<void> {
   const socket = await runningSocket()
   if (socket) await closeDeadSessionsAt(socket)
@@ -34,7 +37,7 @@ command -v nft >/dev/null || exit 0
 systemctl is-active --quiet ${balancerUnit} && [ -e ${redirect.script} ] || exit 0
 sh ${redirect.script} && echo restored`
 
-/** Reloading a firewall often flushes all of nftables. */
+/** Reloading a firewall often flushes all of nftables. @action keep-network */
 export async function keepRedirect(): Promise<void> {
   if (!existsSync(redirect.script)) return
   const rules = await command('nft', [`list table ip ${redirect.table}`]).catch(() => '')

@@ -38,7 +38,7 @@ export async function nameEndpoint({ name, address, isReleased }: EndpointName):
     await command('systemctl', ['daemon-reload'])
 }
 
-/** Restores the /etc/hosts entry if something else has removed or changed it. */
+/** Restores the /etc/hosts entry if something else has removed or changed it. @action keep-network */
 export async function keepEndpointName(): Promise<void> {
   const [address, name] = ((await readIfThere(endpointFile)) ?? '').trim().split(' ')
   if (name) await changeHostsFile((text) => withName(text, name, address))

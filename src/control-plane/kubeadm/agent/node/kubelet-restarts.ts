@@ -1,45 +1,67 @@
-import { existsSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
+import { gate } from '../../../../agent/actions/gate.ts'
 import { command } from '../../../../agent/command.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
 import { isHealthy } from '../../../../agent/node/own-health.ts'
 import { kubeletHealthUrl } from '../../../../agent/settings/first-start.ts'
-import { decideRestart, type Restarts } from '../../../../core/healing/own.ts'
+import { runsOf } from '../../../../agent/settings/log-tail.ts'
 import { masterManifests } from '../../../../core/plan/host-node.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
+import type { Component } from '../../../../kube/kubeadm/static-pod.ts'
+import { whyDiskUnmounted } from '../master/data-disk.ts'
+import { runtimeResponds } from '../master/kubeadm.ts'
 import { ownPause } from '../master/own-state.ts'
+import { whyRejected } from '../master/restart.ts'
 import { isActive, isListening, manifestPath, processOf } from '../master/static-pods.ts'
 
-/** kubelet's probes restart a hung component. This covers kubelet itself, and components that it fails to start. */
 export async function kubeletProblem(): Promise<string | undefined> {
   // After `kubeadm reset`, kubelet is not meant to run.
-  if (!existsSync(inKubernetes('kubelet.conf'))) return undefined
-  if (!(await isHealthy(kubeletHealthUrl))) {
-    if (!(await isActive('kubelet'))) return 'it was not running'
-    // An administrator may have moved or closed the port.
-    if (await isListening(Number(new URL(kubeletHealthUrl).port))) return 'it was not healthy'
-  }
-  const missing = masterManifests.find(
-    (name) => existsSync(manifestPath(name)) && processOf(name) === undefined,
-  )
-  return missing && `${missing} was not running`
+  if (!existsSync(inKubernetes('kubelet.conf')) || (await isHealthy(kubeletHealthUrl))) return undefined
+  if (!(await isActive('kubelet'))) return 'it was not running'
+  // An administrator may have moved or closed the port.
+  return (await isListening(Number(new URL(kubeletHealthUrl).port))) ? 'it was not healthy' : undefined
 }
 
-/** Restarts a kubelet that stays unhealthy. */
-export function kubeletKeeper(afterMs: number): () => Promise<void> {
-  let last: { restarts: Restarts; atMs: number } = { restarts: { count: 0 }, atMs: performance.now() }
-  return async () => {
-    const problem = await kubeletProblem()
-    const state = {
-      isBroken: problem !== undefined,
-      isPaused: problem !== undefined && (await ownPause()) !== undefined,
-    }
-    const atMs = performance.now()
-    const { restarts, isDue } = decideRestart(last.restarts, state, { elapsedMs: atMs - last.atMs, afterMs })
-    last = { restarts, atMs }
-    if (!isDue) return
-    recordEvent('KubeletRestarted', `restarted kubelet: ${problem}`)
+/**
+ * kubelet ignores a changed manifest until it has reached an apiserver once (`deletePod` in pkg/kubelet/kubelet.go). It
+ * then keeps starting the old pod, whose log directory is older than the manifest.
+ */
+async function startsOldPod(component: Component): Promise<boolean> {
+  const changedMs = statSync(manifestPath(component)).ctimeMs
+  const runs = await runsOf(component, changedMs + podChangeMs)
+  return runs !== undefined && statSync(runs.folder).birthtimeMs < changedMs
+}
+
+/** Time for kubelet to read a manifest, and for the old pod's last words. */
+const podChangeMs = 60_000
+
+/** A component that crashes, or lacks its image, would do the same under a restarted kubelet. */
+async function missedComponent(): Promise<string | undefined> {
+  for (const name of masterManifests) {
+    if (!existsSync(manifestPath(name)) || processOf(name) !== undefined) continue
+    if (await whyRejected([name])) return `it rejected ${name}`
+    if (await startsOldPod(name)) return `it ignored the new manifest of ${name}`
+  }
+  return undefined
+}
+
+async function canRestartHelp(): Promise<boolean> {
+  // systemd is already restarting a kubelet that exits.
+  const state = await command('systemctl', ['show', '--value', '--property=SubState', 'kubelet'])
+  if (state.startsWith('auto-restart') || !(await runtimeResponds()) || (await ownPause())) return false
+  // The guard would stop a member that still has its disk.
+  return processOf('etcd') === undefined || !(await whyDiskUnmounted())
+}
+
+/** @param afterMs half of the time until a failover, which the first restart may still prevent */
+export async function keepKubelet(afterMs: number): Promise<void> {
+  const reason = (await kubeletProblem()) ?? (await missedComponent())
+  async function act(): Promise<void> {
+    recordEvent('KubeletRestarted', `restarted kubelet: ${reason}`)
     await command('systemctl', ['reset-failed', 'kubelet'])
     // A frozen kubelet is killed only after systemd's stop timeout.
     await command('systemctl', ['restart', '--no-block', 'kubelet'])
   }
+  const canHelp = reason !== undefined && (await canRestartHelp())
+  await gate.attempt('restart-kubelet', canHelp ? { reason, cause: 'kubelet', afterMs, act } : undefined)
 }

@@ -22,6 +22,7 @@ interface Host {
  * This host's Node. kubeadm and administrators set its labels and taints through the API, so kubelet would re-register
  * it without them, and pods could land on a master. The agent therefore recreates it as last seen.
  * @param isVoter a master that was replaced while offline must not come back as a master
+ * @action register-node
  */
 export function hostNode(host: Host, isVoter: () => Promise<boolean>): OwnNode {
   const { name, role, hasPlugin } = host

@@ -27,6 +27,7 @@ export type CatchUp = (client: ReplicationClient, mayRestart: boolean) => Promis
 /**
  * Gives a master or spare the changes that it missed. The spec and the agents' settings are replicated separately,
  * because a plan stores the spec first, and gives it to the agents only once the hosts match it.
+ * @action keep-files
  */
 export function specFollower(initial: AgentSettings): CatchUp {
   let running = initial
