@@ -1,12 +1,14 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 
-/** An area of the soak takes about half an hour at most. `InOrder` sorts its files. */
+/** An area of the soak takes about half an hour at most. `inOrder` sorts its files. */
 interface Area {
   /** Folders of test/soak besides the one of its name. Any other folder there is an area of its own. */
   folders?: string[]
   /** Files of test/e2e, without `.test.ts`. `npm test` skips their cases that depend on `isSoak`. */
   also?: string[]
+  /** The expected duration, if it is more than half an hour. */
+  minutes?: number
 }
 
 const listed: Record<string, Area> = {
@@ -15,12 +17,15 @@ const listed: Record<string, Area> = {
   changes: { also: ['01-upgrade'] },
   commands: { folders: ['watching'], also: ['02-verbs', '04-addons', 'haproxy'] },
   computers: { folders: ['assets'] },
+  conformance: { minutes: 90 },
   fleet: { folders: ['fleet-changes', 'fleet-data'] },
   'fleet-clouds': { folders: ['fleet-aws', 'fleet-hosts'] },
   'hosts-changes': { folders: ['hosts-clients'], also: ['hosts'] },
   'hosts-create': { folders: ['hosts-installed'] },
   'hosts-healing': { folders: ['power'] },
   'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
+  'hosts-random': { minutes: 40 },
+  'hosts-simulation': { minutes: 40 },
   'lived-in': { folders: ['joining'] },
   repair: { folders: ['replacing'] },
   restore: { also: ['13-recover'] },
@@ -29,7 +34,9 @@ const listed: Record<string, Area> = {
 const paths = (names: string[] = []): string[] => names.map((name) => `test/e2e/${name}.test.ts`)
 
 const adopted = Object.values(listed).flatMap(({ folders = [] }) => folders)
-const ownFolders = readdirSync(join(import.meta.dirname, 'soak')).filter((name) => !adopted.includes(name))
+const ownFolders = readdirSync(join(import.meta.dirname, 'soak'), { withFileTypes: true })
+  .filter((entry) => entry.isDirectory() && !adopted.includes(entry.name))
+  .map(({ name }) => name)
 
 /** The files of each area. */
 export const areas: Record<string, string[]> = Object.fromEntries(
@@ -39,3 +46,10 @@ export const areas: Record<string, string[]> = Object.fromEntries(
     return [name, [...paths(also), ...inFolders]]
   }),
 )
+
+export const minutesOf = (area: string): number => listed[area]?.minutes ?? 30
+
+const keyOf = (path: string): string => /\/(\d\d-[^/]*)$/.exec(path)?.[1] ?? `path ${path}`
+
+/** Files named `NN-…` share one cluster, and run first, by number, whatever their folder. The others follow by path. */
+export const inOrder = (one: string, other: string): number => keyOf(one).localeCompare(keyOf(other))

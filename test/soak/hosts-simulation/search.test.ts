@@ -25,7 +25,9 @@ test.each(Object.keys(mutants))(
   },
 )
 
-test(`healing makes no cluster worse in ${histories} histories`, { timeout }, async () => {
+test(`healing makes no cluster worse in ${histories} histories (HEALING_SEED=${firstSeed})`, {
+  timeout,
+}, async () => {
   const count = Math.ceil(histories / availableParallelism())
   const seeds = Array.from({ length: availableParallelism() }, (_, at) => firstSeed + at * count)
 
