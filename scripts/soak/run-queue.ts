@@ -60,7 +60,6 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
       summary.push(`${file.path}: ${result.outcome} after ${minutes(result.details.seconds)}${note}${logs}`)
       console.log(summary.at(-1))
     }
-  } finally {
     if (queue.size > 0)
       summary.push(
         leftOver(
@@ -68,6 +67,7 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
           soak,
         ),
       )
+  } finally {
     console.log(`\n${summary.join('\n')}`)
     if (mayHaveClusters && !keep) await removeClusters(soak)
   }
