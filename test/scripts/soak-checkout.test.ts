@@ -24,7 +24,7 @@ const inputs = {
   'package-lock.json': '',
   'scripts/release.ts': '',
   'test/e2e/support/setup.ts': '',
-  [one]: "import { b } from '../b/support.ts'\n// See 'docs/guide.md'.",
+  [one]: "import { b } from '../b/support.ts'\n// See 'docs/local.md'.",
   'test/soak/a/module/go.mod': '',
   'test/soak/b/support.ts': "import '../../mutations.ts'",
   'test/soak/b/shop.yaml': '',
@@ -34,7 +34,7 @@ const project = {
   ...inputs,
   [manual]: "read(join(project, 'docs', guide))",
   '.gitignore': 'node_modules',
-  'docs/guide.md': '',
+  'docs/local.md': '',
   'docs/contributing/development.md': '',
   'scripts/soak/ledger.ts': '',
   'test/core/testdata/case.txt': '',
@@ -84,7 +84,7 @@ test('a test depends on the product and its support files, but not on other test
 })
 
 test('a test that reads guides depends on them', () => {
-  expect(inputsFor(manual).filter((path) => path.startsWith('docs/'))).toEqual(['docs/guide.md'])
+  expect(inputsFor(manual).filter((path) => path.startsWith('docs/'))).toEqual(['docs/local.md'])
 })
 
 test.each<[string, (root: string) => void]>([
@@ -94,7 +94,7 @@ test.each<[string, (root: string) => void]>([
 ])('%s changes the hash, and committing it does not', (_, change) => {
   const root = repository()
   const before = inputsIn(root)(one)
-  write(root, { 'test/soak/ledger.json': '{ }', 'docs/guide.md': 'edited' })
+  write(root, { 'test/soak/ledger.json': '{ }', 'docs/local.md': 'edited' })
   expect(inputsIn(root)(one)).toEqual({ inputHash: before.inputHash })
 
   change(root)
