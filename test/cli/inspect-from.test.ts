@@ -279,3 +279,21 @@ test("a vcluster's control plane is not run by the provider of its host's nodes"
 
   expect(report).toMatchObject({ distribution: 'vcluster', survives: { master: 'unknown' } })
 })
+
+test.each([json, yaml])('null lists and maps in a dump count as absent (%#)', async (print) => {
+  const nulls = {
+    metadata: { labels: null, annotations: null, ownerReferences: null },
+    spec: { taints: null, tolerations: null, volumes: null, initContainers: null, nodeSelector: null },
+    status: { addresses: null, images: [{ names: null }], containerStatuses: null },
+  }
+  const plain = [...all, ...as('Pod', [{ ...web, metadata: { namespace: 'shop', name: 'bare' } }])]
+  const withNulls = plain.map((one) => ({
+    ...one,
+    ...Object.fromEntries(Object.entries(nulls).map(([part, fields]) => [part, { ...fields, ...one[part] }])),
+  }))
+
+  const [expected, actual] = [await inspect(print(list(plain))), await inspect(print(list(withNulls)))]
+
+  expect(expected.report.nodes).toHaveLength(3)
+  expect(actual).toEqual(expected)
+})

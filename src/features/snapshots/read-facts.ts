@@ -8,6 +8,7 @@ import { planRestore } from './plan.ts'
 import { beforeDeletion } from './plan-existing.ts'
 import {
   type Contents,
+  getExact,
   inVersionsOf,
   readNamespace,
   type Side,
@@ -178,7 +179,7 @@ async function missingDefinitions(
   const missing: Item[] = []
   for (const name of names) {
     const path = `${collectionOf(resource, '')}/${name}`
-    if (!(await live.tryGet(path))) missing.push({ resource, object: await past.api.get<AnyObject>(path) })
+    if (!(await live.tryGet(path))) missing.push({ resource, object: await getExact(past.api, path) })
   }
   return missing
 }

@@ -101,15 +101,19 @@ async function discover({ api, etcd }: Side, unreadable: Unreadable[]): Promise<
   return [...Map.groupBy(lists.flat(), typeOfResource).values()].flatMap((same) => same.slice(0, 1))
 }
 
-const getExact = async (api: KubeApi, path: string): Promise<AnyObject> =>
+/** With its large integers and its nulls, for an object that is written back. */
+export const getExact = async (api: KubeApi, path: string): Promise<AnyObject> =>
   parseExact(await api.rawGet(path, { accept: 'application/json' }))
 
 /** Adds apiVersion and kind, which list items omit. */
 async function listed(api: KubeApi, resource: Resource, namespace: string): Promise<AnyObject[]> {
   const objects: AnyObject[] = []
   const type = { apiVersion: apiVersionOf(resource), kind: resource.kind }
-  await api.each<AnyObject>(collectionOf(resource, namespace), (object) =>
-    objects.push({ ...object, ...type }),
+  const options = { keepNulls: resource.isCustom }
+  await api.each<AnyObject>(
+    collectionOf(resource, namespace),
+    (one) => objects.push({ ...one, ...type }),
+    options,
   )
   return mapLimit(objects, 1, async (object) =>
     isRounded(object) ? getExact(api, pathOf({ resource, object }, namespace)) : object,

@@ -18,6 +18,7 @@ import {
   unfinished,
 } from './objects.ts'
 import { limitsClaims } from './plan-creation.ts'
+import { getExact } from './read-namespace.ts'
 import type { Outcome, Step } from './step.ts'
 import { pathIn, type Target } from './target.ts'
 import { adoptClaim } from './volumes.ts'
@@ -46,7 +47,7 @@ export async function write(target: Target, step: Step, outcome: Outcome): Promi
 /** A change since the plan causes a conflict instead of being lost, unless it only concerns the status. */
 async function overwrite(api: KubeApi, path: string, { object, live = object }: Step): Promise<void> {
   await api.replace(path, object).catch(async (error: unknown) => {
-    const now = isKubeReason(error, 'Conflict') && (await api.get<AnyObject>(path))
+    const now = isKubeReason(error, 'Conflict') && (await getExact(api, path))
     if (!now || changedFields(live, now).length > 0) throw error
     const { labels, annotations } = object.metadata
     await api.replace(path, {

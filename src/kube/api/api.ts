@@ -1,6 +1,6 @@
 import { readKubeconfig } from '../../state/pki/kubeconfig.ts'
 import { KubeApiError, type KubeConnection, kubeApiError, openTransport } from './api-transport.ts'
-import { toGoJson } from './go-json.ts'
+import { fromGoJson, toGoJson } from './go-json.ts'
 import { listReader, parseObject } from './list-reader.ts'
 
 export type { KubeConnection } from './api-transport.ts'
@@ -52,10 +52,12 @@ export interface WatchOptions {
 interface EachOptions {
   /** Stops after this many objects. */
   most?: number
+  /** For custom resources that are written back or shown, where null may differ from an absent field. */
+  keepNulls?: boolean
   signal?: AbortSignal
 }
 
-/** Paths begin with `/api` or `/apis` and can have a query. Every error is a KubeApiError. */
+/** Paths begin with `/api` or `/apis` and can have a query. Null fields are absent in results. Every error is a KubeApiError. */
 export interface KubeApi {
   readonly server: string
   get<T = KubeObject>(path: string): Promise<T>
@@ -113,7 +115,7 @@ export function kubeApi(connection: KubeConnection): KubeApi {
       ...(body === undefined ? {} : { body: toGoJson(body) }),
       ...(contentType ? { contentType } : {}),
     })
-    return JSON.parse(text) as T
+    return fromGoJson(text) as T
   }
   const get = <T>(path: string) => exchange<T>('GET', path)
 
@@ -129,11 +131,15 @@ export function kubeApi(connection: KubeConnection): KubeApi {
       const { resourceVersion = '', continue: next } = answer.metadata ?? {}
       return { items: answer.items ?? [], resourceVersion, ...(next ? { next } : {}) }
     },
-    async each<T>(path: string, onObject: (object: T) => void, { most, signal }: EachOptions = {}) {
+    async each<T>(
+      path: string,
+      onObject: (object: T) => void,
+      { most, keepNulls, signal }: EachOptions = {},
+    ) {
       const { objects, ...limits } = page
       const query = new URLSearchParams({ limit: String(most ?? objects) })
       for (;;) {
-        const reader = listReader((item) => onObject(item as T))
+        const reader = listReader((item) => onObject(item as T), keepNulls)
         const request = {
           method: 'GET',
           path: withQuery(path, query),

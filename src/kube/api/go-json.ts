@@ -18,3 +18,29 @@ export const toGoJson = (value: unknown): string =>
         /[<>&\u2028\u2029]/g,
         (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`,
       )
+
+/**
+ * Nulls inside these fields are values: a Secret's empty key, a ControllerRevision's patch, a driver's parameters.
+ * `fieldsV1` has none, and is a large part of most objects.
+ */
+const verbatimFields = new Set(['data', 'binaryData', 'parameters', 'fieldsV1'])
+
+/**
+ * Deletes null fields in place. Go writes some empty lists and maps as null, where Kubernetes' types say that the field
+ * is absent. For built-in kinds both mean the same, so the object can be written back.
+ */
+export function dropNulls<T>(value: T): T {
+  // A Set's loop also visits what is added meanwhile, so neither deep nesting nor a YAML cycle can overflow the stack.
+  const parts = new Set([Object(value) as Record<string, unknown>])
+  for (const part of parts)
+    for (const key of Object.keys(part)) {
+      const field = part[key]
+      if (field === null && !Array.isArray(part)) delete part[key]
+      else if (field && typeof field === 'object' && !verbatimFields.has(key)) parts.add(field as typeof part)
+    }
+  return value
+}
+
+/** Parses an API object, without its null fields. */
+export const fromGoJson = (text: string): unknown =>
+  text.includes('null') ? dropNulls(JSON.parse(text)) : JSON.parse(text)

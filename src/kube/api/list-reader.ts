@@ -1,3 +1,5 @@
+import { fromGoJson } from './go-json.ts'
+
 /** A streaming parser for a list such as `{"metadata":{…},"items":[{…},{…}]}`. Holds one item in memory at a time. */
 interface ListReader {
   push(text: string): void
@@ -13,19 +15,19 @@ let largeCharsSince = 0
  * Parses one object of a list or watch. Garbage from large objects outlives V8's young generation and would pile up to
  * the heap limit. Memory-constrained processes expose `gc`, so that it can be collected early.
  */
-export function parseObject(text: string): unknown {
+export function parseObject(text: string, keepNulls = false): unknown {
   if (text.length > largeChars) largeCharsSince += text.length
   if (largeCharsSince > collectAfterChars) {
     largeCharsSince = 0
     globalThis.gc?.()
   }
-  return JSON.parse(text)
+  return keepNulls ? JSON.parse(text) : fromGoJson(text)
 }
 
 /** An item is an object directly in the list's array. A Kubernetes list has no other array at this depth. */
 const itemsAt = '{['
 
-export function listReader(onItem: (item: unknown) => void): ListReader {
+export function listReader(onItem: (item: unknown) => void, keepNulls = false): ListReader {
   const outside = /["{}[\]]/g
   const inside = /["\\]/g
   /** The brackets that are open, up to the depth of items. */
@@ -64,7 +66,7 @@ export function listReader(onItem: (item: unknown) => void): ListReader {
           const whole = [...item, text.slice(from, at)].join('')
           item = []
           from = at
-          onItem(parseObject(whole))
+          onItem(parseObject(whole, keepNulls))
         } else if (sign === '{' && open === itemsAt) {
           keep(text.slice(from, at - 1))
           from = at - 1

@@ -6,6 +6,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { TLSSocket } from 'node:tls'
 import { afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { reencryptSecrets } from '../../../src/control-plane/old-keys.ts'
+import { readNamespace } from '../../../src/features/snapshots/read-namespace.ts'
 import { fromKubeconfig, type KubeApi, type KubeConnection, kubeApi } from '../../../src/kube/api/api.ts'
 import {
   type CertificatePair,
@@ -13,6 +15,7 @@ import {
   issueCertificate,
 } from '../../../src/state/pki/certificates.ts'
 import { renderKubeconfig } from '../../../src/state/pki/kubeconfig.ts'
+import { kinds, sampleOf } from './null-fields.ts'
 
 /** A server that speaks as the API server does; what it answers is set by each test. */
 type Handler = (request: IncomingMessage & { text: string }, response: ServerResponse) => void
@@ -383,5 +386,97 @@ users: [{name: u, user: {client-certificate: both.pem, client-key: both.pem, tok
       code: 'kubeconfig-unusable',
       message: expect.stringContaining(file),
     })
+  })
+})
+
+describe('null fields', () => {
+  function serve(object: unknown): void {
+    handler = ({ url = '' }, response) => {
+      if (url.includes('watch=')) response.end(`${JSON.stringify({ type: 'ADDED', object })}\n`)
+      else response.end(JSON.stringify(/^[^?]*s(\?|$)/.test(url) ? { items: [object] } : object))
+    }
+  }
+
+  async function readInEveryWay(): Promise<unknown[]> {
+    const found: unknown[] = [
+      await api.get('/one'),
+      await api.tryGet('/one'),
+      ...(await api.list('/objects')).items,
+      await api.create('/one', {}),
+      await api.replace('/one', {}),
+      await api.patch('/one', {}),
+    ]
+    await api.each('/objects', (object) => found.push(object))
+    await api.watch('/objects', ({ object }) => void found.push(object))
+    return found
+  }
+
+  test.each(kinds)('every list and map of a %s is absent if it is null', async (_, file) => {
+    const withNulls = (depth: number): string => JSON.stringify(sampleOf(file, depth, null))
+    expect(withNulls(0)).toContain('"labels":null')
+
+    for (let depth = 0; withNulls(depth).includes(':null'); depth++) {
+      serve(sampleOf(file, depth, null))
+
+      expect(await readInEveryWay()).toStrictEqual(Array(8).fill(sampleOf(file, depth, undefined)))
+    }
+  })
+
+  test.each([
+    { revision: 1, data: { spec: { template: { metadata: { creationTimestamp: null } } } } },
+    { binaryData: { empty: null } },
+    { spec: { config: [{ opaque: { parameters: { sharing: null } } }] } },
+    { enum: ['a', null] },
+  ])('the nulls in %j are values, and stay', async (object) => {
+    serve(object)
+
+    expect(await readInEveryWay()).toStrictEqual(Array(8).fill(object))
+  })
+
+  test('a deeply nested object is read', async () => {
+    handler = (_, response) => response.end(`{"a":null,"b":${'['.repeat(50_000)}${']'.repeat(50_000)}}`)
+
+    expect(Object.keys(await api.get('/one'))).toEqual(['b'])
+  })
+
+  test('a merge patch still removes a field', async () => {
+    serve({})
+
+    await api.patch('/one', { metadata: { labels: { old: null } } })
+
+    expect(received[0]?.text).toBe('{"metadata":{"labels":{"old":null}}}')
+  })
+
+  test('a Secret that is written back keeps its empty values', async () => {
+    const secret = { metadata: { namespace: 'shop', name: 'db' }, data: { password: null } }
+    serve(secret)
+
+    await reencryptSecrets(api, () => {})
+
+    expect(JSON.parse(received.at(-1)?.text ?? '')).toEqual(secret)
+  })
+
+  test('a custom resource is read for a restore with its nulls', async () => {
+    const fields = { metadata: { name: 'one' }, spec: { values: { limits: null } } }
+    const resource = (name: string, kind: string) => ({
+      resources: [{ name, kind, namespaced: true, verbs: ['list', 'create'] }],
+    })
+    const labels = { 'kube-aggregator.kubernetes.io/automanaged': 'true' }
+    const answers = {
+      '/apis/apiregistration.k8s.io/v1/apiservices': {
+        items: [{ metadata: { labels }, spec: { group: 'example.com' } }],
+      },
+      '/apis': { groups: [{ name: 'example.com', versions: [{ version: 'v1' }] }] },
+      '/api/v1': resource('services', 'Service'),
+      '/apis/example.com/v1': resource('releases', 'Release'),
+    }
+    handler = ({ url = '' }, response) => response.end(JSON.stringify(answers[url] ?? { items: [fields] }))
+
+    const { items } = await readNamespace({ api }, 'shop')
+
+    expect(items.map(({ object }) => [object.kind, object.spec])).toEqual([
+      ['Service', { values: {} }],
+      ['Release', fields.spec],
+    ])
   })
 })

@@ -15,7 +15,7 @@ test('a list gives the same items wherever its text is cut', () => {
       (items, next, size, indent) => {
         const text = JSON.stringify({ kind: 'List', items, metadata: { continue: next } }, null, indent)
         const found: unknown[] = []
-        const reader = listReader((one) => found.push(one))
+        const reader = listReader((one) => found.push(one), true)
 
         for (let at = 0; at < text.length; at += size) reader.push(text.slice(at, at + size))
 

@@ -41,6 +41,13 @@ test('two parallel smoke tests pass, each pod calls the next node, and nothing s
   expect([...world.objects.keys()]).toEqual([])
 })
 
+test('a node may list an image without a name', async () => {
+  const { api, world } = await standInApi()
+  for (const { status } of world.nodes) Object.assign(status, { images: [{ names: null, sizeBytes: 1 }] })
+
+  expect(notPassed(await run(api))).toEqual({})
+})
+
 test('taints are tolerated, and nodes that are left out are named', async () => {
   const { api, world } = await standInApi()
   const taint = { key: 'gpu', effect: 'NoExecute' }

@@ -3,6 +3,7 @@ import { untilClear } from '../../../base/until.ts'
 import type { Cloud } from '../../../clouds/cloud.ts'
 import type { ControlPlane } from '../../../control-plane/control-plane.ts'
 import type { Machine } from '../../../core/inventory.ts'
+import { fromGoJson } from '../../../kube/api/go-json.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import { readLosses } from '../../../operations/cluster/losses.ts'
 import type { Cluster, Operation } from '../../../operations/operation.ts'
@@ -164,7 +165,7 @@ async function nodeAddresses(kubeconfig: KubeconfigSource): Promise<Record<strin
   if (status !== 200) throw new Error(`Cannot list nodes: status ${status}`)
   return Object.fromEntries(
     nodesSchema
-      .parse(JSON.parse(body))
+      .parse(fromGoJson(body))
       .items.map(({ metadata, status }) => [
         metadata.name,
         status.addresses.filter(({ type }) => type === 'InternalIP').map(({ address }) => address),

@@ -1,6 +1,7 @@
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { z } from 'zod'
 import { InvalidInputError } from '../../../base/errors.ts'
+import { dropNulls } from '../../../kube/api/go-json.ts'
 import { inspectorRole } from '../role.ts'
 import type { DocumentHandler } from './documents.ts'
 
@@ -174,7 +175,7 @@ export function fileHandler(dump: Dump, file: string, onDamage: (reason: string)
     .slice(-3)
 
   function item(value: unknown): void {
-    const object = fieldsOf(value)
+    const object = dropNulls(fieldsOf(value))
     const kind = kindOf(object)
     const resource = kind && resourceOf(kind, object['apiVersion'])
     if (kind ? !resource : !object['metadata']) return
