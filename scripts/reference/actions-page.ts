@@ -18,7 +18,7 @@ const limited = `## Actions with three attempts
 An agent acts only while it has evidence that the action can help. If the evidence remains or returns, it waits for the backoff, which then doubles. After the third attempt it
 waits until the evidence changes, or the host reboots. \`validate\`, the \`ActionAbandoned\` event and the \`HoldfastAgentNeedsOperator\` alert report that.
 
-*One at a time* means that a master whose components are all healthy waits until the last master that was disrupted works again. It does not wait if etcd is full, or if a certificate is invalid or expires within a week. A wait of over an hour is reported like
+*One at a time* means that a master that serves the API waits until the last master that was disrupted serves it again. It does not wait to defragment a full etcd, or to renew a certificate that is invalid or expires within a week. A wait of over an hour is reported like
 a pause.`
 
 const places = { hosts: 'hosts', seats: 'local, AWS' }

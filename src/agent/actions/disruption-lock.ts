@@ -15,7 +15,7 @@ export const disruptionTermMs = 10 * 60_000
 /** Load balancers need time to use a restarted apiserver again. */
 const defaultPace = { everyMs: 5_000, healthyChecks: 4 }
 
-/** @param works whether all components of this master are healthy */
+/** @param works whether this master serves the API */
 export function disruptionLock(
   lock: StoreLock,
   works: () => Promise<boolean>,

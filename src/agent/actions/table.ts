@@ -43,14 +43,6 @@ export const limitedActions = {
     backoffMs: 2 * minuteMs,
     stableMs,
   },
-  'return-etcd-manifest': {
-    does: 'move the etcd manifest back',
-    only: 'hosts',
-    trigger: "The manifest was moved aside, and the data disk is mounted and has this cluster's log",
-    undo: 'This is the undo of `guard-etcd`',
-    backoffMs: 5_000,
-    stableMs: 0,
-  },
   'restart-member': {
     does: 'restart the etcd member',
     only: 'seats',
@@ -63,7 +55,7 @@ export const limitedActions = {
     does: "renew the master's certificates",
     trigger:
       'They are old, not valid yet, or do not match their keys. Their CA is valid and has its key, and the clock has not just jumped',
-    undo: 'On hosts, the previous files are kept, and return if a component fails with the new ones. Certificates from a clock that was ahead are replaced once it is right',
+    undo: 'The previous files return if kubeadm fails. On hosts they are kept, and also return if a component fails with the new ones. Certificates from a clock that was ahead are replaced once it is right',
     backoffMs: minuteMs,
     stableMs: minuteMs,
     isDisruptive: true,
@@ -173,7 +165,7 @@ export const maintenanceActions = {
     only: 'hosts',
     trigger: 'kubelet starts, and the data is missing',
     limit: 'Once per start',
-    undo: '`return-etcd-manifest`',
+    undo: "It returns once the disk is mounted and has this cluster's log",
   },
   'boot-machine': {
     does: 'configure and start the components, or stop them',

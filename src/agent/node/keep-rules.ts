@@ -1,4 +1,4 @@
-import { messageOf } from '../../base/errors.ts'
+import { messageOf, succeeds } from '../../base/errors.ts'
 import { HostCommandError } from '../../base/exec/host.ts'
 import {
   type Reservation,
@@ -21,6 +21,7 @@ export function kubeProxyKeeper(
   hasRules: () => Promise<boolean>,
   restart: () => Promise<void>,
   gate: Gate = ownGate,
+  prepare = async (): Promise<boolean> => true,
 ): () => Promise<void> {
   let had = false
   async function act(): Promise<void> {
@@ -31,7 +32,10 @@ export function kubeProxyKeeper(
     // A listing can race with kube-proxy's own update, so a loss must be seen twice.
     const has = (await hasRules()) || (had && (await hasRules()))
     had ||= has
-    await gate.attempt('restart-kube-proxy', had && !has ? { reason: 'its rules are gone', act } : undefined)
+    await gate.attempt(
+      'restart-kube-proxy',
+      had && !has ? { reason: 'its rules are gone', prepare, act } : undefined,
+    )
   }
 }
 
@@ -66,7 +70,9 @@ async function restartKubeProxy(): Promise<void> {
 /** @action keep-network */
 export function keepRules(reservations: () => Promise<Reservation[]>, intervalMs = everyMs): void {
   const keepPorts = keptTable(reservedPortsTable)
-  const keepKubeProxy = kubeProxyKeeper(hasKubeProxyRules, restartKubeProxy)
+  const keepKubeProxy = kubeProxyKeeper(hasKubeProxyRules, restartKubeProxy, ownGate, () =>
+    succeeds(ctr('version')),
+  )
   const keep = () => reservations().then(renderReservedPorts).then(keepPorts).finally(keepKubeProxy)
   // A host may not have nft, so log each error once. In iptables mode, kube-proxy detects a flush itself.
   let lastReason = ''

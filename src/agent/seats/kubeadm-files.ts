@@ -1,6 +1,7 @@
-import { rm } from 'node:fs/promises'
+import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { renewMark } from '../../base/constants.ts'
+import { succeeds } from '../../base/errors.ts'
 import type { DatedCertificate, Validity } from '../../core/repair/renewal.ts'
 import { certificateInfo, isIssuedBy, verifyPair } from '../../state/pki/certificates.ts'
 import { type KubeconfigContext, parseKubeconfig } from '../../state/pki/kubeconfig.ts'
@@ -41,13 +42,36 @@ const renewBeforeMs = 90 * 24 * 3600 * 1000
  * @param root `/etc/kubernetes`, whose `pki` already contains the CAs
  * @returns the names of the deleted files
  */
-export async function removeHalfWritten(root: string, now = Date.now()): Promise<string[]> {
+export async function removeHalfWritten(
+  root: string,
+  now = Date.now(),
+  remove = (path: string): Promise<void> => rm(path, { force: true }),
+): Promise<string[]> {
   const removed: string[] = []
   for (const { files, exists, certPem, keyPem, authorityPem } of await readIssued(root)) {
     if (!exists || isUsable(certPem, keyPem, authorityPem, now)) continue
-    await Promise.all(files.map((file) => rm(join(root, file), { force: true })))
+    await Promise.all(files.map((file) => remove(join(root, file))))
     removed.push(...files)
   }
+  return removed
+}
+
+/** Like `removeHalfWritten`, but the files return if `recreate` fails. Renaming also works on a full disk. */
+export async function replaceDue(
+  root: string,
+  now: number,
+  recreate: () => Promise<void>,
+): Promise<string[]> {
+  const moved: string[] = []
+  const moveAside = async (path: string): Promise<void> => {
+    if (await succeeds(rename(path, `${path}.previous`))) moved.push(path)
+  }
+  const removed = await removeHalfWritten(root, now, moveAside)
+  await recreate().catch(async (error: unknown) => {
+    for (const path of moved) await rename(`${path}.previous`, path)
+    throw error
+  })
+  for (const path of moved) await rm(`${path}.previous`)
   return removed
 }
 

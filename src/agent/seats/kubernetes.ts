@@ -24,7 +24,7 @@ import { manifestOf } from '../static-pod.ts'
 import { isStopped } from '../stopped.ts'
 import { keepServedCertificate, trustAuthorities } from './certificates/authorities.ts'
 import { useRotatingCertificate } from './certificates/rotating-certificate.ts'
-import { endRenewal, expiryOfKubeconfig, isComplete, removeHalfWritten } from './kubeadm-files.ts'
+import { endRenewal, expiryOfKubeconfig, isComplete, removeHalfWritten, replaceDue } from './kubeadm-files.ts'
 
 const kubeadmConfig = '/etc/holdfast/kubeadm.yaml'
 /** kubeadm writes manifests here, so that kubelet does not see them yet. */
@@ -127,15 +127,14 @@ export const closeKubeletConfig = (): Promise<void> => chmod('/var/lib/kubelet/c
  */
 export async function renewCertificates(progress: (reason: string) => void, now: number): Promise<void> {
   await keepServedCertificate()
-  const removed = await removeHalfWritten('/etc/kubernetes', now)
+  const removed = await replaceDue('/etc/kubernetes', now, async () => {
+    if (await isComplete('/etc/kubernetes')) return
+    const bypass = await readIfThere(superAdminConf)
+    // kubeadm creates it together with the others.
+    await makeCertificates().finally(() => bypass === undefined && rm(superAdminConf, { force: true }))
+  })
   reportRemoved(removed, progress)
   await endRenewal()
-  if (!(await isComplete('/etc/kubernetes'))) {
-    const bypass = await readIfThere(superAdminConf)
-    await makeCertificates()
-    // kubeadm creates it together with the others.
-    if (bypass === undefined) await rm(superAdminConf, { force: true })
-  }
   if (removed.length > 0) recordEvent('CertificatesRenewed', `renewed ${removed.join(', ')}`)
   await trustAuthorities(adminConf)
   const trustedMore = await trustAuthorities(kubeletConf)

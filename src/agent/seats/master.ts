@@ -77,7 +77,7 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
   if (seat === undefined) throw new HoldfastError('identity-missing', 'This master has no seat configured')
   onSeat(seat)
   const { cluster, machineId } = context.identity
-  const works = async () => (await Promise.all(Object.values(healthUrls).map(isHealthy))).every(Boolean)
+  const works = () => isHealthy(healthUrls['kube-apiserver'])
   gateSettings.lock = disruptionLock(agentLock(context, 'disruption', disruptionTermMs), works)
   await publishEvents([
     toStore(() => context.provider.store(), cluster, machineId),

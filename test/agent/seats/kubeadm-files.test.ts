@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto'
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeAll, beforeEach, describe, expect, test } from 'vitest'
@@ -8,6 +8,7 @@ import {
   expiryOfKubeconfig,
   isComplete,
   removeHalfWritten,
+  replaceDue,
 } from '../../../src/agent/seats/kubeadm-files.ts'
 import { decideRenewal } from '../../../src/core/repair/renewal.ts'
 import {
@@ -58,6 +59,22 @@ beforeEach(() => {
   writePair('apiserver', first)
   writePair('apiserver-kubelet-client', second)
   write('admin.conf', kubeconfig(first))
+})
+
+test('a renewal that fails halfway puts the previous files back, and one that works leaves none', async () => {
+  const files = () => readdirSync(root, { recursive: true }).sort()
+  const [before, later] = [files(), Number.MAX_SAFE_INTEGER]
+
+  const failing = replaceDue(root, later, async () => {
+    write('pki/apiserver.key', second.keyPem)
+    throw new Error('no space')
+  })
+
+  await expect(failing).rejects.toThrow('no space')
+  expect(files()).toEqual(before)
+  expect(readFileSync(join(root, 'pki/apiserver.key'), 'utf8')).toBe(first.keyPem)
+  await replaceDue(root, later, async () => write('admin.conf', kubeconfig(second)))
+  expect(files()).toEqual(before.filter((name) => !name.includes('apiserver')))
 })
 
 describe('before kubeadm runs', () => {

@@ -55,7 +55,13 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
       at.context.reportWaiting(part, observed.waiting)
       return 'busy'
     }
-    const step = await limitRestarts(at, decideMember(observed.observation), observed)
+    const decided = decideMember(observed.observation)
+    // The records may come from the store's cache, so observe again before acting on them.
+    if (wasIdle && decided.do !== 'idle' && at.context.provider.restMs) {
+      wasIdle = false
+      return 'busy'
+    }
+    const step = await limitRestarts(at, decided, observed)
     const isRepeated = step.do === lastStep
     lastStep = step.do
     if (step.do === 'add-learner' && (await lacksImage(at.image))) {
@@ -66,10 +72,7 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
     }
     at.context.reportWaiting(part, step.do === 'idle' ? undefined : `${step.do}: ${step.reason}`)
     const { running, cluster } = observed.observation
-    // The records may come from the store's cache, so observe again before acting on them.
-    const mustObserveAgain = wasIdle && step.do !== 'idle' && Boolean(at.context.provider.restMs)
     wasIdle = step.do === 'idle'
-    if (mustObserveAgain) return 'busy'
     // An unhealthy member may be replaced by one with another address.
     if (!cluster?.members.every(({ healthy }) => healthy)) at.context.wake()
     written ||= cluster?.written === true

@@ -21,7 +21,6 @@ import { collectGarbage, feedWatchdog, print, reportWaiting } from '../../../age
 import { repeat } from '../../../agent/scheduler.ts'
 import { watchManifestCopies } from '../../../agent/static-pod.ts'
 import { superviseWorkloads } from '../../../agent/workloads/supervise.ts'
-import { masterManifests } from '../../../core/plan/host-node.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { ownApiserverUrl } from '../../../kube/kubeadm/static-pod.ts'
 import { cniConfigFile } from '../../../kube/network/cni.ts'
@@ -87,7 +86,7 @@ function lockOf(holder: string): DisruptionLock {
     // A host runs one agent at a time.
     stateOf: async (other) => (other === holder ? 'dead' : 'unknown'),
   })
-  const own = disruptionLock(lock, async () => (await workingComponents()).length === masterManifests.length)
+  const own = disruptionLock(lock, async () => (await workingComponents()).includes('kube-apiserver'))
   // A command or kubeadm may be about to disrupt another master.
   return { ...own, acquire: async () => (await ownPause()) ?? own.acquire() }
 }

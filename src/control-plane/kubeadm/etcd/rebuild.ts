@@ -131,6 +131,8 @@ async function replaceData(
       await prepare(file)
     })
   }
+  // Members that were unreachable may have returned during the copy.
+  if (!isRollback) await refuseIf(rebuilding, await whyPlanOutdated(rebuilding), true)
   await asStep(report, 'place', 'Activate the new data', () =>
     onAll(async ({ host }) => {
       const folder = await agents.run(host, 'place-data')

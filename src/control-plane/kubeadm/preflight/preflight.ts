@@ -38,7 +38,7 @@ export async function preflight(
     ...unreachable.map((problem): Problem => ({ ...problem, severity: observed ? 'warning' : 'error' })),
     ...(observed ? await refusals(access, cluster, observed, steps) : []),
     ...problems,
-    ...nodesIn(steps, 'add-members').flatMap((name) => {
+    ...[...nodesIn(steps, 'found-cluster'), ...nodesIn(steps, 'add-members')].flatMap((name) => {
       const why = facts.get(name)?.unmounted
       return why ? blocker(name, why, 'Mount it first, because it would cover any new etcd data.') : []
     }),

@@ -161,7 +161,8 @@ export function poolObserver(
       report: (report) => write(client, report),
     }
     const isVoter = hosts.some(({ name, member }) => name === self && member?.state === 'voter')
-    return { pool, isStray: isStray(evidence, { cluster, isVoter }) }
+    // A member that matches no host's name or address may be this host's.
+    return { pool, isStray: isStray(evidence, { cluster, isVoter: isVoter || pool.stranger !== undefined }) }
   }
 }
 

@@ -126,11 +126,17 @@ export async function reissueCertificates(
   return { renewed, failures }
 }
 
-/** etcd and the apiserver reload certificates. But before 1.33, the apiserver's loopback certificate lasts a year. */
-async function restartUsers(renewed: readonly MasterCertificate[], wereValid: boolean): Promise<void> {
+/**
+ * etcd and the apiserver reload certificates. But before 1.33, the apiserver's loopback certificate lasts a year.
+ * @param rejected those whose predecessors did not work
+ */
+async function restartUsers(
+  renewed: readonly MasterCertificate[],
+  rejected: readonly MasterCertificate[],
+): Promise<void> {
   const has = (name: string): boolean => renewed.some((one) => one.name === name)
-  if (!wereValid || (has('apiserver') && compareVersions(ownVersion(), '1.33.0') < 0))
-    await restartApiserver()
+  const wasBroken = rejected.some(({ name }) => name.startsWith('apiserver'))
+  if (wasBroken || (has('apiserver') && compareVersions(ownVersion(), '1.33.0') < 0)) await restartApiserver()
   if (has('controller-manager.conf')) signal('kube-controller-manager', 'SIGTERM')
   if (has('scheduler.conf')) signal('kube-scheduler', 'SIGTERM')
   await restartCertificateUsers(renewed.map(({ file }) => inKubernetes(file)))
@@ -153,12 +159,12 @@ export async function renewCertificates(request?: { names?: readonly string[] } 
   const { renewed, failures } = await reissueCertificates(
     wanted.filter((one) => !whyNotRenewable(dated(one), nowMs)),
   )
-  const wereValid = renewed.every((one) => valid.includes(one))
-  if (renewed.length > 0) await restartUsers(renewed, wereValid)
-  if (renewed.length > 0 && wereValid)
+  const rejected = renewed.filter((one) => !valid.includes(one))
+  if (renewed.length > 0) await restartUsers(renewed, rejected)
+  if (renewed.length > 0 && rejected.length === 0)
     await stillWorks(working).catch(async (error: unknown) => {
       await install(renewed, inPrevious)
-      await restartUsers(renewed, false)
+      await restartUsers(renewed, renewed)
       failures.push(`the previous certificates are back, because ${messageOf(error)}`)
     })
   if (obstacle || failures.length > 0)

@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
-import { gate } from '../../../../agent/actions/gate.ts'
 import { command } from '../../../../agent/command.ts'
 import { runInTransientUnit } from '../../../../agent/duties/keep-backups.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
@@ -10,7 +9,7 @@ import { until } from '../../../../base/until.ts'
 import { fromKubeconfig } from '../../../../kube/api/api.ts'
 import { readLogOwner } from '../../../../kube/etcd/wal.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
-import { dataFolderIn } from '../../../../kube/kubeadm/static-pod.ts'
+import { dataFolderIn, flagIn } from '../../../../kube/kubeadm/static-pod.ts'
 import {
   guardFile,
   manifestPlaces,
@@ -50,7 +49,8 @@ async function whyWithoutData(): Promise<string | undefined> {
   const unmounted = await whyDiskUnmounted()
   if (unmounted) return unmounted
   const [owner, memory] = [await readLogOwner(folder), await readMemory()]
-  if (!owner) return `${folder} has no etcd log`
+  const hasLogElsewhere = flagIn(ownManifests(), 'etcd', 'wal-dir') && existsSync(`${folder}/member`)
+  if (!owner) return hasLogElsewhere ? undefined : `${folder} has no etcd log`
   if (owner.clusterId === (memory?.clusterId ?? owner.clusterId)) return undefined
   return `${folder} has another cluster's data. To start etcd with it, move ${manifestWithoutData} to ${manifestPath('etcd')}`
 }
@@ -68,17 +68,19 @@ export async function returnEtcdManifest(): Promise<void> {
   )
 }
 
-/** Needs neither quorum nor the API. @throws Error while etcd lacks its data */
+/**
+ * Needs neither quorum nor the API, and has no limit, because it only undoes the guard.
+ * @action guard-etcd
+ * @throws Error while etcd lacks its data
+ */
 export async function keepEtcdManifest(): Promise<void> {
   const isAside = existsSync(manifestWithoutData)
   const isStale = isAside && existsSync(manifestPath('etcd'))
   const why = isAside && !isStale ? await whyWithoutData() : await whyDiskUnmounted()
-  async function act(): Promise<void> {
+  if (isStale || (isAside && !why)) {
     await runInTransientUnit('return-etcd-manifest', {})
     if (!isStale) recordEvent('EtcdManifestReturned', 'started etcd again, because its data is back')
   }
-  const reason = isStale ? 'another manifest has replaced it' : 'the data is back'
-  await gate.attempt('return-etcd-manifest', isStale || (isAside && !why) ? { reason, act } : undefined)
   if (why) throw new Error(why)
 }
 

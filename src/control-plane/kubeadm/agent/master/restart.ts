@@ -135,7 +135,7 @@ export async function replacePod(component: Component, manifest: string, isTrial
   })
 }
 
-const kubeletProperty = async (name: string): Promise<number> =>
+export const kubeletProperty = async (name: string): Promise<number> =>
   Number(await command('systemctl', ['show', '--value', `--property=${name}`, 'kubelet']))
 
 /** Why the running kubelet rejected one of these pods, if it did. It does not retry until it restarts. */

@@ -11,7 +11,7 @@ import type { Component } from '../../../../kube/kubeadm/static-pod.ts'
 import { whyDiskUnmounted } from '../master/data-disk.ts'
 import { runtimeResponds } from '../master/kubeadm.ts'
 import { ownPause } from '../master/own-state.ts'
-import { whyRejected } from '../master/restart.ts'
+import { kubeletProperty, whyRejected } from '../master/restart.ts'
 import { isActive, isListening, manifestPath, processOf } from '../master/static-pods.ts'
 
 export async function kubeletProblem(): Promise<string | undefined> {
@@ -29,18 +29,27 @@ export async function kubeletProblem(): Promise<string | undefined> {
 async function startsOldPod(component: Component): Promise<boolean> {
   const changedMs = statSync(manifestPath(component)).ctimeMs
   const runs = await runsOf(component, changedMs + podChangeMs)
-  return runs !== undefined && statSync(runs.folder).birthtimeMs < changedMs
+  const bornMs = runs && statSync(runs.folder).birthtimeMs
+  if (!bornMs || bornMs > changedMs) return false
+  // A rewrite with the same content looks the same, so a kubelet that has started since is innocent.
+  const startedUs = await kubeletProperty('ExecMainStartTimestampMonotonic')
+  return Number(process.hrtime.bigint() / 1_000n) - startedUs > (Date.now() - changedMs) * 1_000
 }
 
 /** Time for kubelet to read a manifest, and for the old pod's last words. */
 const podChangeMs = 60_000
 
+/** The journal's last lines soon stop showing a rejection. */
+const rejected = new Set<Component>()
+
 /** A component that crashes, or lacks its image, would do the same under a restarted kubelet. */
 async function missedComponent(): Promise<string | undefined> {
   for (const name of masterManifests) {
-    if (!existsSync(manifestPath(name)) || processOf(name) !== undefined) continue
-    if (await whyRejected([name])) return `it rejected ${name}`
-    if (await startsOldPod(name)) return `it ignored the new manifest of ${name}`
+    const isMissing = existsSync(manifestPath(name)) && processOf(name) === undefined
+    if (!isMissing) rejected.delete(name)
+    else if (rejected.has(name) || (await whyRejected([name]))) rejected.add(name)
+    if (rejected.has(name)) return `it rejected ${name}`
+    if (isMissing && (await startsOldPod(name))) return `it ignored the new manifest of ${name}`
   }
   return undefined
 }
@@ -57,6 +66,7 @@ async function canRestartHelp(): Promise<boolean> {
 export async function keepKubelet(afterMs: number): Promise<void> {
   const reason = (await kubeletProblem()) ?? (await missedComponent())
   async function act(): Promise<void> {
+    rejected.clear()
     recordEvent('KubeletRestarted', `restarted kubelet: ${reason}`)
     await command('systemctl', ['reset-failed', 'kubelet'])
     // A frozen kubelet is killed only after systemd's stop timeout.
