@@ -15,13 +15,14 @@ import { inputLimits } from './input.ts'
 
 /** Rejects YAML that exceeds the limits, before anything recursive or slow sees it. */
 
-interface Excess {
+/** A problem at an offset in the text. */
+export interface YamlProblem {
   offset: number
   message: string
   remedy: string
 }
 
-const excessAt = (offset: number, message: string): Excess => ({
+const excessAt = (offset: number, message: string): YamlProblem => ({
   offset,
   message,
   remedy: 'Check that this is the right file.',
@@ -61,7 +62,7 @@ function nestingWatch(): (type: CST.TokenType | null, column: number) => string 
 }
 
 /** Counting is much cheaper than parsing, so it comes first. */
-function lexemesOf(text: string): string[] | Excess {
+function lexemesOf(text: string): string[] | YamlProblem {
   const [lexemes, watch] = [[] as string[], nestingWatch()]
   let [offset, lineStart, tokens, groups, documents] = [0, 0, 0, 0, 0]
   for (const lexeme of new Lexer().lex(text)) {
@@ -83,7 +84,7 @@ function lexemesOf(text: string): string[] | Excess {
   return lexemes
 }
 
-export function tokensOf(text: string, lines: LineCounter): { tokens: CST.Token[]; excess?: Excess } {
+export function tokensOf(text: string, lines: LineCounter): { tokens: CST.Token[]; excess?: YamlProblem } {
   const lexemes = lexemesOf(text)
   lines.addNewLine(0)
   if (!Array.isArray(lexemes)) {
@@ -116,11 +117,13 @@ const minCharacters = 8
  * @param text undefined if no limits apply
  * @throws Error for an alias within its own anchor
  */
-export function aliasResolver(text: string | undefined): (document: Document.Parsed) => Excess | undefined {
+export function aliasResolver(
+  text: string | undefined,
+): (document: Document.Parsed) => YamlProblem | undefined {
   let spare = text === undefined ? Infinity : Math.min(inputLimits.bytes, Math.max(2 ** 14, 20 * text.length))
   return (document) => {
     const anchors = new Map<string, { node: Node; extent?: Extent }>()
-    let excess: Excess | undefined
+    let excess: YamlProblem | undefined
     const together = (parts: readonly unknown[], level: number): Extent => {
       const sum = { characters: 0, levels: 0 }
       for (const part of parts) {

@@ -17,7 +17,7 @@ import { messageOf, type Problem } from '../base/errors.ts'
 import { isObject } from '../base/shape.ts'
 import type { Source } from './input.ts'
 import { valueAt } from './value-at.ts'
-import { aliasResolver, tokensOf } from './yaml-limits.ts'
+import { aliasResolver, tokensOf, type YamlProblem } from './yaml-limits.ts'
 
 export interface Position {
   file: string
@@ -244,12 +244,6 @@ function offsetOf(document: Document.Parsed, path: Path, wantKey: boolean): numb
   return offset
 }
 
-interface Ambiguity {
-  offset: number
-  message: string
-  remedy: string
-}
-
 const yaml11Boolean = /^(y|Y|yes|Yes|YES|n|N|no|No|NO|on|On|ON|off|Off|OFF)$/
 const leadingZero = /^[-+]?0\d+$/
 
@@ -257,9 +251,9 @@ const leadingZero = /^[-+]?0\d+$/
  * Chart values are often pasted from a values.yaml. Helm reads that as YAML 1.1, where `no` is false and 0400 is
  * octal. A cluster spec is YAML 1.2, where they are a string and 400.
  */
-function ambiguousValues(document: Document.Parsed): Ambiguity[] {
+function ambiguousValues(document: Document.Parsed): YamlProblem[] {
   const charts = document.getIn(['spec', 'charts'])
-  const found: Ambiguity[] = []
+  const found: YamlProblem[] = []
   for (const chart of isSeq(charts) ? charts.items : []) {
     const values = isMap(chart) ? chart.get('values') : undefined
     if (!isNode(values)) continue

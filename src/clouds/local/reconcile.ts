@@ -1,3 +1,4 @@
+import type { BalancerTarget } from '../../kube/balancer/render.ts'
 import type { Death, LocalCluster, LocalGroup, LocalMachine } from './types.ts'
 
 /**
@@ -13,15 +14,9 @@ export interface LocalObservation {
   /** False if the record has a network and the host does not. */
   networkThere: boolean
   /** The masters it currently uses; undefined if there is no endpoint. */
-  balancer?: { alive: boolean; targets: readonly Target[] }
+  balancer?: { alive: boolean; targets: readonly BalancerTarget[] }
   /** Milliseconds since 1970. */
   now: number
-}
-
-/** One apiserver behind the endpoint. */
-export interface Target {
-  name: string
-  address: string
 }
 
 export interface ObservedMachine {
@@ -42,7 +37,7 @@ export type Action =
   /** The machine failed. Make sure that all its processes have exited, then remove it. */
   | { action: 'remove-dead'; machine: string }
   | { action: 'terminate-machine'; machine: string; reason: string }
-  | { action: 'set-targets'; targets: Target[] }
+  | { action: 'set-targets'; targets: BalancerTarget[] }
   /** It died, or the host was rebooted. */
   | { action: 'start-balancer' }
   /** Back off until `until`, because the group's machines keep failing right after they start. */
@@ -152,15 +147,16 @@ function emptiestZone(zones: readonly string[], taken: readonly string[]): strin
   return [...zones].sort((one, other) => count(one) - count(other))[0]
 }
 
-function wantedTargets(machines: readonly ObservedMachine[]): Target[] {
+function wantedTargets(machines: readonly ObservedMachine[]): BalancerTarget[] {
   return machines
     .filter((observed) => observed.machine.role === 'master' && !observed.machine.drained && isKept(observed))
     .map(({ machine }) => ({ name: machine.id, address: machine.address }))
 }
 
 /** In any order. A machine may come back with another address. */
-function sameTargets(some: readonly Target[], others: readonly Target[]): boolean {
-  const words = (targets: readonly Target[]) => targets.map(({ name, address }) => `${name}@${address}`)
+function sameTargets(some: readonly BalancerTarget[], others: readonly BalancerTarget[]): boolean {
+  const words = (targets: readonly BalancerTarget[]) =>
+    targets.map(({ name, address }) => `${name}@${address}`)
   return words(some).sort().join() === words(others).sort().join()
 }
 

@@ -2,6 +2,7 @@
 export const slots = ['a', 'b', 'c', 'd', 'e', 'f', 'g'] as const
 export type Slot = (typeof slots)[number]
 
+/** One apiserver behind the endpoint. */
 export interface BalancerTarget {
   /** The master's seat or machine. */
   name: string

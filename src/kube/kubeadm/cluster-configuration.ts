@@ -1,12 +1,7 @@
 import { HoldfastError } from '../../base/errors.ts'
 import { parseKubernetesYaml, stringifyKubernetesYaml } from '../../base/kubernetes-yaml.ts'
 import { type Endpoint, hostPortOf } from '../../core/plan/host-node.ts'
-import type { Component } from './static-pod.ts'
-
-interface Argument {
-  name: string
-  value: string
-}
+import type { Component, Flag } from './static-pod.ts'
 
 export interface ExtraVolume {
   name: string
@@ -16,7 +11,7 @@ export interface ExtraVolume {
 }
 
 interface ComponentSettings {
-  extraArgs?: Argument[]
+  extraArgs?: Flag[]
   extraVolumes?: ExtraVolume[]
 }
 
@@ -33,7 +28,7 @@ export interface ClusterConfiguration {
   controllerManager?: ComponentSettings
   scheduler?: ComponentSettings
   etcd?: {
-    local?: { dataDir?: string; imageTag?: string; extraArgs?: Argument[] }
+    local?: { dataDir?: string; imageTag?: string; extraArgs?: Flag[] }
     external?: object
   }
   networking?: { podSubnet?: string; serviceSubnet?: string; dnsDomain?: string }
@@ -116,7 +111,7 @@ export const isConfiguredForHa = (
   (endpoint.existing !== undefined || controlPlaneEndpoint === hostPortOf(endpoint)) &&
   etcd?.local?.extraArgs?.findLast((argument) => argument.name === existing.name)?.value === existing.value
 
-const existing: Argument = { name: 'initial-cluster-state', value: 'existing' }
+const existing: Flag = { name: 'initial-cluster-state', value: 'existing' }
 
 /** The fields that `withMasters` changes. */
 export interface EndpointFields {

@@ -2,7 +2,7 @@ import type { Identity } from '../../../agent/instance-provider.ts'
 import type { MachineAssets } from '../../../assets/machine-assets.ts'
 import type { ProcessIdentity } from '../../../base/exec/process.ts'
 import type { Home } from '../../../base/system/home.ts'
-import type { Target } from '../reconcile.ts'
+import type { BalancerTarget } from '../../../kube/balancer/render.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from '../types.ts'
 
 type Network = NonNullable<LocalCluster['network']>
@@ -59,8 +59,8 @@ export interface LocalActions {
    */
   sweepVolumes(home: Home, cluster: string, known: ReadonlySet<string>): Promise<string[]>
 
-  ensureBalancer(home: Home, cluster: LocalCluster, targets: Target[]): Promise<void>
-  setTargets(home: Home, cluster: LocalCluster, targets: Target[]): Promise<void>
+  ensureBalancer(home: Home, cluster: LocalCluster, targets: BalancerTarget[]): Promise<void>
+  setTargets(home: Home, cluster: LocalCluster, targets: BalancerTarget[]): Promise<void>
   /** undefined if it is not running. */
   balancerState(home: Home, cluster: LocalCluster): Promise<BalancerObservation | undefined>
   /** Closes connections through a master whose checks fail. */

@@ -1,5 +1,5 @@
 import { messageOf } from '../../../base/errors.ts'
-import type { Target } from '../reconcile.ts'
+import type { BalancerTarget } from '../../../kube/balancer/render.ts'
 import { type HeldCluster, note, type Runtime, warn } from './state.ts'
 
 const retryMs = 2_000
@@ -8,7 +8,7 @@ const sessionsEveryMs = 1_000
 export const balancer = 'balancer'
 
 /** Sets the masters that the load balancer uses, in the background. */
-export function setTargets(runtime: Runtime, held: HeldCluster, targets: Target[]): void {
+export function setTargets(runtime: Runtime, held: HeldCluster, targets: BalancerTarget[]): void {
   inBackground(runtime, held, () => held.balancerWork(() => apply(runtime, held, targets)))
 }
 
@@ -75,13 +75,13 @@ export function stopBalancer(runtime: Runtime, held: HeldCluster): Promise<void>
   })
 }
 
-async function apply(runtime: Runtime, held: HeldCluster, targets: Target[]): Promise<void> {
+async function apply(runtime: Runtime, held: HeldCluster, targets: BalancerTarget[]): Promise<void> {
   if (!held.targets) return
   await runtime.actions.setTargets(runtime.home, held.cluster, targets)
   held.targets = targets
 }
 
-function mastersThatStay(held: HeldCluster): Target[] {
+function mastersThatStay(held: HeldCluster): BalancerTarget[] {
   return [...held.machines.values()]
     .filter(({ id, role, doomed, drained, restart }) => {
       const busy = held.busy.get(id)

@@ -1,9 +1,9 @@
 import type { Report } from '../../../base/events.ts'
 import type { ProcessIdentity } from '../../../base/exec/process.ts'
 import type { Home } from '../../../base/system/home.ts'
+import type { BalancerTarget } from '../../../kube/balancer/render.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import type { ApiSocket } from '../api/server.ts'
-import type { Target } from '../reconcile.ts'
 import { localPaths, removeRecord, writeRecord } from '../records/records.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from '../types.ts'
 import type { CpuPriority, LocalActions } from './actions.ts'
@@ -53,7 +53,7 @@ export interface HeldCluster {
   /** Why the network could not be restored after a host reboot. */
   networkTrouble?: string
   /** The load balancer's last targets; undefined without an endpoint. */
-  targets?: Target[]
+  targets?: BalancerTarget[]
   balancerProcess?: ProcessIdentity
   /** The priority last set for each machine, and the boot it applies to. */
   cpuPriorities: Map<string, { bootedAt: string; priority: CpuPriority }>
