@@ -117,8 +117,8 @@ export async function clusterOf(operation: Operation, declared: Declared): Promi
 }
 
 /** Stops between two steps if the user asked for it. */
-export function throwIfStopped(operation: Operation): void {
-  if (operation.stop.aborted) throw interrupted('Rerun the command to resume.')
+export function throwIfStopped({ stop }: Pick<Operation, 'stop'>): void {
+  if (stop.aborted) throw interrupted('Rerun the command to resume.')
 }
 
 /** Where to find logs if something does not start. */

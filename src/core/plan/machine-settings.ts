@@ -1,6 +1,6 @@
 import { defaultRootVolumeGib } from '../../spec/aws.ts'
 import { tokenIssuerOf } from '../../spec/service-accounts.ts'
-import { changedSettings, fingerprintOf } from '../../spec/settings/of-group.ts'
+import { changedSettings, fingerprintOf, sortedJson } from '../../spec/settings/of-group.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import type { Inventory, Machine } from '../inventory.ts'
 import type { MachineSettings, UserData } from '../user-data.ts'
@@ -72,17 +72,10 @@ export function differences(current: UserData, wanted: UserData): string[] {
 }
 
 function difference(what: string, before: unknown, after: unknown): string[] {
-  if (sorted(before) === sorted(after)) return []
+  // Labels are equal in any order.
+  if (sortedJson(before) === sortedJson(after)) return []
   return typeof after === 'string' ? [`${what} ${before} → ${after}`] : [what]
 }
-
-/** Labels are equal in any order. */
-const sorted = (value: unknown): string =>
-  JSON.stringify(value, (_, inner: unknown) =>
-    inner !== null && typeof inner === 'object' && !Array.isArray(inner)
-      ? Object.fromEntries(Object.entries(inner).sort(([one], [other]) => (one < other ? -1 : 1)))
-      : inner,
-  ) ?? ''
 
 export interface OutdatedMachine {
   machine: Machine

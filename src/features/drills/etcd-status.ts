@@ -1,5 +1,6 @@
 import type { Machine } from '../../core/inventory.ts'
-import type { EtcdClient, EtcdConnection, EtcdIdentity } from '../../kube/etcd/client.ts'
+import type { EtcdConnection, EtcdIdentity } from '../../kube/etcd/client.ts'
+import { askMembers, type MemberResponse } from '../../kube/etcd/members.ts'
 import { type EtcdClients, etcdClients } from '../../kube/etcd/view.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 
@@ -45,26 +46,13 @@ export async function queryMembers(
   etcds: readonly EtcdName[],
 ): ReturnType<EtcdProbe> {
   const probe = async (etcd: EtcdName): Promise<[EtcdName, EtcdStatus][]> => {
-    const answers = await Promise.all(
-      machines.map(async (machine) => {
-        const client = clients.of(machine, etcd)
-        const status = await client.status().catch(() => undefined)
-        return status && { machine: machine.id, client, status }
-      }),
-    )
-    const combined = await combine(answers.filter((answer) => answer !== undefined))
+    const combined = await combine(await askMembers(clients, machines, etcd))
     return combined ? [[etcd, combined]] : []
   }
   return Object.fromEntries((await Promise.all(etcds.map(probe))).flat())
 }
 
-interface Answer {
-  machine: string
-  client: EtcdClient
-  status: Awaited<ReturnType<EtcdClient['status']>>
-}
-
-async function combine(answers: readonly Answer[]): Promise<EtcdStatus | undefined> {
+async function combine(answers: readonly MemberResponse<Machine>[]): Promise<EtcdStatus | undefined> {
   if (answers.length === 0) return undefined
   // A partitioned leader briefly keeps reporting itself as leader, so the highest term wins.
   const [leader] = answers
@@ -79,11 +67,11 @@ async function combine(answers: readonly Answer[]): Promise<EtcdStatus | undefin
     return {
       members: list.members.map(({ id, name, isLearner }) => {
         const own = answers.find(({ status }) => status.memberId === id)
-        const reported = own && { machine: own.machine, appliedIndex: own.status.raftAppliedIndex }
+        const reported = own && { machine: own.machine.id, appliedIndex: own.status.raftAppliedIndex }
         const isCutOff = leader !== undefined && own !== undefined && !isMember(own.status.leaderId)
         return { id, name, voter: !isLearner, ...reported, ...(isCutOff ? { isCutOff } : {}) }
       }),
-      leaderMachine: leader?.machine,
+      leaderMachine: leader?.machine.id,
       ...(!leader && answers.some(({ status }) => isMember(status.leaderId))
         ? { hasSilentLeader: true }
         : {}),

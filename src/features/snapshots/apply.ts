@@ -3,11 +3,12 @@ import { messageOf } from '../../base/errors.ts'
 import { printable } from '../../base/printable.ts'
 import { isWebhookUnreachable } from '../../kube/api/admission.ts'
 import { KubeApiError } from '../../kube/api/api.ts'
+import { throwIfStopped } from '../../operations/operation.ts'
 import { groupOf, isClaim, nameOf, templateOfClaim, typeOf, unfinished } from './objects.ts'
 import { isInput } from './plan.ts'
 import { limitsClaims } from './plan-creation.ts'
 import type { Outcome, Step } from './step.ts'
-import { checkStop, type Target } from './target.ts'
+import type { Target } from './target.ts'
 import { removeClaims, waitUntilBound } from './volumes.ts'
 import { finish, write } from './write.ts'
 
@@ -81,13 +82,13 @@ async function attempt(
   outcome: Outcome,
   action: () => Promise<void>,
 ): Promise<void> {
-  checkStop(target)
+  throwIfStopped(target)
   if (outcome.error !== undefined && !outcome.canRetry) return
   outcome.error = undefined
   outcome.canRetry = false
   target.progress(printable(nameOf(step.object)))
   await action().catch((error: unknown) => {
-    checkStop(target)
+    throwIfStopped(target)
     outcome.error = messageOf(error)
     outcome.canRetry = isTransient(error)
   })

@@ -1,8 +1,8 @@
-import { interrupted } from '../../base/errors.ts'
 import type { Progress } from '../../base/events.ts'
 import { printable } from '../../base/printable.ts'
 import { untilClear } from '../../base/until.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
+import { throwIfStopped } from '../../operations/operation.ts'
 import { type AnyObject, pathOf, type Resource } from './objects.ts'
 import type { Step } from './step.ts'
 
@@ -32,10 +32,6 @@ export async function listCore<T = AnyObject>(
   return objects
 }
 
-export function checkStop({ stop }: Target): void {
-  if (stop.aborted) throw interrupted('Rerun the command to resume.')
-}
-
 /** Waits while `obstacle` returns a reason. @returns the last reason on timeout */
 export const waitFor = (
   target: Target,
@@ -43,7 +39,7 @@ export const waitFor = (
 ): Promise<string | undefined> =>
   untilClear(
     () => {
-      checkStop(target)
+      throwIfStopped(target)
       return obstacle()
     },
     {

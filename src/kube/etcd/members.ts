@@ -7,7 +7,7 @@ import { untilClear } from '../../base/until.ts'
 import { isNearlyFull } from '../../core/quorum/space.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { type EtcdClient, EtcdError, type EtcdMember, type EtcdStatus } from './client.ts'
-import { type EtcdAccess, type EtcdMaster, etcdClients } from './view.ts'
+import { type EtcdAccess, type EtcdClients, type EtcdMaster, etcdClients } from './view.ts'
 
 const responseTimeoutMs = 5_000
 const pollMs = 500
@@ -54,10 +54,24 @@ export interface EtcdMembers {
   close(): void
 }
 
-interface MemberResponse {
+export interface MemberResponse<Master = EtcdMaster> {
   client: EtcdClient
-  machine: EtcdMaster
+  machine: Master
   status: EtcdStatus
+}
+
+/** Asks all members for their status in parallel, and omits the unreachable ones. */
+export async function askMembers<Master extends Pick<EtcdMaster, 'address'>>(
+  clients: EtcdClients,
+  masters: readonly Master[],
+  etcd: EtcdName,
+): Promise<MemberResponse<Master>[]> {
+  const asked = masters.map(async (machine) => {
+    const client = clients.of(machine, etcd)
+    const status = await client.status().catch(() => undefined)
+    return status ? [{ client, machine, status }] : []
+  })
+  return (await Promise.all(asked)).flat()
 }
 
 const isLeader = ({ status }: MemberResponse): boolean => status.memberId === status.leaderId
@@ -71,14 +85,7 @@ const unreachableAmong = (members: readonly EtcdMember[], answers: readonly Memb
 /** The caller closes it. */
 export function etcdMembers({ names, identity, masters }: EtcdAccess): EtcdMembers {
   const clients = etcdClients(identity, responseTimeoutMs)
-  const ask = async (etcd: EtcdName): Promise<MemberResponse[]> => {
-    const asked = masters.map(async (machine): Promise<MemberResponse[]> => {
-      const client = clients.of(machine, etcd)
-      const status = await client.status().catch(() => undefined)
-      return status ? [{ client, machine, status }] : []
-    })
-    return (await Promise.all(asked)).flat()
-  }
+  const ask = (etcd: EtcdName): Promise<MemberResponse[]> => askMembers(clients, masters, etcd)
 
   /** Returns what it is still waiting for. */
   async function tryRemove(

@@ -67,15 +67,17 @@ export function settingsOfGroup({ spec }: ClusterSpec, { spec: own }: InstanceGr
   return Object.fromEntries(Object.entries(settings).filter(([, value]) => !isEmpty(value)))
 }
 
-/** A short hash that does not depend on the order of fields. */
-export function digestOf(value: unknown): string {
-  const text = JSON.stringify(value, (_, inner: unknown) =>
+/** JSON that does not depend on the order of fields. */
+export const sortedJson = (value: unknown): string =>
+  JSON.stringify(value, (_, inner: unknown) =>
     isObject(inner)
       ? Object.fromEntries(Object.entries(inner).sort(([one], [other]) => (one < other ? -1 : 1)))
       : inner,
   )
-  return createHash('sha256').update(text).digest('hex').slice(0, 12)
-}
+
+/** A short hash that does not depend on the order of fields. */
+export const digestOf = (value: unknown): string =>
+  createHash('sha256').update(sortedJson(value)).digest('hex').slice(0, 12)
 
 /** A digest for each setting of a group, by its field. */
 export type Fingerprint = Record<string, string>

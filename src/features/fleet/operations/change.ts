@@ -1,7 +1,7 @@
 import { error, type Problem } from '../../../base/errors.ts'
 import { asStep } from '../../../base/events.ts'
 import { throwOnProblems } from '../../../operations/cluster/create.ts'
-import type { Operation } from '../../../operations/operation.ts'
+import { type Operation, throwIfStopped } from '../../../operations/operation.ts'
 import { tryReadDeclared } from '../../../state/declared.ts'
 import { exposedOf } from '../balancers/balancer.ts'
 import { dryRun } from '../dry-run.ts'
@@ -14,7 +14,7 @@ import { actOnFleet } from './act.ts'
 import { balancerProblems, closeFleetBalancer } from './balancer.ts'
 import { isTaken } from './hub.ts'
 import { membersWith, observeAppLocations, observeFleet } from './observe.ts'
-import { reach, readTraits, type Session, throwIfInterrupted, withFleetLock, withSession } from './session.ts'
+import { reach, readTraits, type Session, withFleetLock, withSession } from './session.ts'
 
 export interface FleetPlan {
   fleet: string
@@ -94,7 +94,7 @@ async function runSteps(
 ): Promise<void> {
   const { operation } = session
   for (const [at, step] of steps.entries()) {
-    throwIfInterrupted(operation)
+    throwIfStopped(operation)
     await asStep(
       operation.report,
       `${step.action} ${step.name}`,

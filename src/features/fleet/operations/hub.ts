@@ -3,6 +3,7 @@ import type { Progress } from '../../../base/events.ts'
 import { retry, untilClear } from '../../../base/until.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { ignoreKubeReason } from '../../../kube/api/api-transport.ts'
+import { throwIfStopped } from '../../../operations/operation.ts'
 import { applyObject, deleteObject } from '../apply-object.ts'
 import { hubNamespace, hubPaths, marks } from '../engine-api.ts'
 import { hubFoundation, hubPrograms } from '../hub-objects.ts'
@@ -10,7 +11,7 @@ import { observeInstance } from '../instances.ts'
 import type { Manifest } from '../manifest.ts'
 import type { Fleet } from '../records.ts'
 import { forgetImages, loadImages, programsOf } from './hub-images.ts'
-import { reach, type Session, throwIfInterrupted } from './session.ts'
+import { reach, type Session } from './session.ts'
 
 /** Installs and removes the engine and the loop. */
 
@@ -58,7 +59,7 @@ export async function waitOn(
   progress: Progress,
 ): Promise<void> {
   const poll = (): Promise<string | undefined> => {
-    throwIfInterrupted(operation)
+    throwIfStopped(operation)
     return obstacle()
   }
   const reason = await untilClear(poll, { ...waitOptions, progress })

@@ -1,4 +1,4 @@
-import { HoldfastError, interrupted, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import { rethrowTooNew } from '../../../base/format.ts'
 import { within } from '../../../base/time-limit.ts'
 import { type KubeApi, type KubeConnection, kubeApi } from '../../../kube/api/api.ts'
@@ -114,7 +114,3 @@ export function reach({ reached, silent }: Session, cluster: string): Reached {
 
 export const withFleetLock = <T>(operation: Operation, fleet: string, action: () => Promise<T>): Promise<T> =>
   withOperationLock(operation, keys.fleet(fleet), action)
-
-export function throwIfInterrupted({ stop }: Operation): void {
-  if (stop.aborted) throw interrupted('Rerun the command to resume.')
-}

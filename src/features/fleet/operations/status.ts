@@ -2,7 +2,7 @@ import { asWait, type Progress } from '../../../base/events.ts'
 import { until } from '../../../base/until.ts'
 import type { CheckResult } from '../../../control-plane/checks/check.ts'
 import { KubeApiError } from '../../../kube/api/api.ts'
-import type { Operation } from '../../../operations/operation.ts'
+import { type Operation, throwIfStopped } from '../../../operations/operation.ts'
 import { baseProfile, engineFailures, workloadProfile } from '../engine-api.ts'
 import { type DeclaredFleet, readFleet } from '../records.ts'
 import {
@@ -19,7 +19,7 @@ import { whyNotRunning } from './hub.ts'
 import { nodesWithoutImages } from './hub-images.ts'
 import { instancesOf, observeHub } from './observe.ts'
 import { isHubRestored } from './restored-hub.ts'
-import { type Session, throwIfInterrupted, withSession } from './session.ts'
+import { type Session, withSession } from './session.ts'
 
 export interface FleetHealth {
   fleet: string
@@ -96,7 +96,7 @@ export async function waitForFleet(
     health?.checks.find((check) => matters(check) && !check.ok)
   const wait = async (progress: Progress): Promise<FleetHealth> => {
     const poll = async (isLast: boolean): Promise<FleetHealth | undefined> => {
-      throwIfInterrupted(operation)
+      throwIfStopped(operation)
       // A cluster may go down during an observation.
       const health = await observeHealth(operation, name).catch((error: unknown) =>
         error instanceof KubeApiError && !isLast ? undefined : Promise.reject(error),
