@@ -1,8 +1,155 @@
+import { installedLabel, ports } from '../../base/constants.ts'
+import { mapLimit } from '../../base/pool.ts'
+import {
+  type ApiService,
+  type ClusterRoleBinding,
+  condition,
+  isTrue,
+  type Namespace,
+  type Pod,
+} from '../../kube/api/objects.ts'
+import { portsOfMaster } from '../../kube/network/reserved-ports.ts'
+import { whyStuck } from '../../kube/smoke-test/causes.ts'
+import { shortenMessage } from '../../kube/smoke-test/findings.ts'
+import { pathOf } from '../../kube/smoke-test/namespaces.ts'
+import { unhealthyConditions } from '../../kube/smoke-test/nodes.ts'
+import { truncated } from '../../spec/nearest.ts'
 import { nothingBlocks } from './admission.ts'
-import type { ApiCheck } from './check.ts'
-import { apiServices, nodeConditions, noStuckNamespaces } from './conditions.ts'
-import { portsAreFree } from './host-ports.ts'
-import { builtInRoles } from './roles.ts'
+import { type ApiCheck, type CheckOutcome, failed, passed, warned } from './check.ts'
+
+const rbac = '/apis/rbac.authorization.k8s.io/v1'
+
+/** Kubernetes creates its default roles only when an apiserver starts. A component without its role stays Ready. */
+export const builtInRoles: ApiCheck = {
+  name: 'roles',
+  title: 'The default ClusterRoles exist',
+  async run(context) {
+    const [roles, bindings] = await Promise.all([
+      context.objects(`${rbac}/clusterroles`),
+      context.objects<ClusterRoleBinding>(`${rbac}/clusterrolebindings`),
+    ])
+    const present = new Set(roles.map(({ metadata }) => metadata?.name))
+    const needed = new Set(bindings.filter(needsBuiltInRole).map(({ roleRef }) => roleRef?.name))
+    const missing = [...needed].filter((name) => !present.has(name))
+    if (missing.length === 0) return passed('all roles exist')
+    const remedy = '`holdfast component restart kube-apiserver --rolling` recreates them'
+    return failed(`missing: ${missing.join(', ')}. ${remedy}`)
+  },
+}
+
+/** Skips Holdfast's own roles, which are named like their bindings, because the agents recreate them. */
+const needsBuiltInRole = ({ metadata: { name, labels = {} } = {}, roleRef }: ClusterRoleBinding): boolean =>
+  labels['kubernetes.io/bootstrapping'] === 'rbac-defaults' ||
+  (installedLabel in labels && roleRef?.name !== name)
+
+/** Skips static pods, which belong to the control plane or the administrator. Pure. */
+function takenBy({ metadata, spec, status }: Pod, reserved: readonly number[]): number[] {
+  const hasEnded = status?.phase === 'Failed' || status?.phase === 'Succeeded'
+  if (hasEnded || metadata?.annotations?.['kubernetes.io/config.mirror'] !== undefined) return []
+  return [...(spec?.containers ?? []), ...(spec?.initContainers ?? [])]
+    .flatMap((container) => container.ports ?? [])
+    .flatMap(({ hostPort = 0, protocol = 'TCP' }) =>
+      protocol === 'TCP' && reserved.includes(hostPort) ? [hostPort] : [],
+    )
+}
+
+/** Agents reserve these ports for the control plane, but an eBPF pod network bypasses their rules. */
+export const portsAreFree: ApiCheck = {
+  name: 'ports',
+  title: 'No pod uses a control plane port',
+  async run(context) {
+    const { hosts, api } = context.declaration.cluster.spec
+    const reserved = hosts ? portsOfMaster(api.port, false) : portsOfMaster(ports.apiserver, true)
+    const masters = (await context.inventory()).machines.filter(({ role }) => role === 'master')
+    const lists = await Promise.all(
+      masters.map(({ id }) => context.objects<Pod>(`/api/v1/pods?fieldSelector=spec.nodeName%3D${id}`)),
+    )
+    const taken = lists
+      .flat()
+      .flatMap((pod) =>
+        takenBy(pod, reserved).map(
+          (port) =>
+            `pod ${pod.metadata?.namespace}/${pod.metadata?.name} has hostPort ${port} on ${pod.spec?.nodeName}`,
+        ),
+      )
+    if (taken.length === 0) return passed('none')
+    return warned(
+      `${taken.join('; ')}. That port is reserved for the control plane: use another port, or keep the pod off the masters`,
+    )
+  },
+}
+
+/** Kubernetes itself reports the problems below. They only warn: the smoke test shows whether they affect workloads. */
+
+const maxNamed = 10
+const maxConcurrentRequests = 4
+/** Pods may take minutes to terminate. */
+const stuckAfterMs = { withPods: 5 * 60_000, withoutPods: 30_000 }
+
+function warnOf(problems: readonly string[], summary: string): CheckOutcome {
+  if (problems.length === 0) return passed(summary)
+  return warned(truncated(problems, maxNamed).join('; '))
+}
+
+export const nodeConditions: ApiCheck = {
+  name: 'node-conditions',
+  title: 'Node conditions are healthy',
+  async run(context) {
+    const nodes = await context.nodes()
+    const found = nodes.flatMap((node) =>
+      unhealthyConditions(node).map((text) => ({ text: shortenMessage(text), node: node.metadata?.name })),
+    )
+    const problems = [...Map.groupBy(found, ({ text }) => text)].map(
+      ([text, same]) => `${same.map(({ node }) => node).join(', ')}: ${text}`,
+    )
+    return warnOf(problems, `${nodes.length} nodes`)
+  },
+}
+
+export const apiServices: ApiCheck = {
+  name: 'api-services',
+  title: 'Every APIService is available',
+  async run(context) {
+    const all = await context.objects<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices')
+    const problems = all
+      .filter((one) => !isTrue(one, 'Available'))
+      .map((one) => {
+        const { reason = 'it has no status yet', message } = condition(one, 'Available') ?? {}
+        return shortenMessage(`${one.metadata?.name}: ${reason}${message ? `: ${message}` : ''}`)
+      })
+    return warnOf(problems, `${all.length} available`)
+  },
+}
+
+const terminatingMs = ({ metadata }: Namespace): number =>
+  Date.now() - Date.parse(metadata?.deletionTimestamp ?? '')
+
+/** Kubernetes deletes the pods first, and may not set a condition until they are gone. */
+function reasonsOf(namespace: Namespace, pods: readonly Pod[]): string[] {
+  if (pods.length === 0) return [whyStuck(namespace)]
+  if (terminatingMs(namespace) <= stuckAfterMs.withPods) return []
+  const names = pods.map(
+    ({ metadata, spec }) =>
+      `${metadata?.name} (${metadata?.finalizers?.join(', ') ?? `on ${spec?.nodeName}`})`,
+  )
+  return [
+    shortenMessage(`namespace ${namespace.metadata?.name} is stuck on terminating pods: ${names.join(', ')}`),
+  ]
+}
+
+export const noStuckNamespaces: ApiCheck = {
+  name: 'namespaces',
+  title: 'No namespace is stuck in Terminating',
+  async run(context) {
+    const slow = (await context.objects<Namespace>('/api/v1/namespaces')).filter(
+      (one) => terminatingMs(one) > stuckAfterMs.withoutPods,
+    )
+    const reasons = await mapLimit(slow, maxConcurrentRequests, async (one) =>
+      reasonsOf(one, await context.objects<Pod>(`${pathOf(one)}/pods`)),
+    )
+    return warnOf(reasons.flat(), 'none')
+  },
+}
 
 /** The API checks that `validate` runs for every control plane. */
 export const apiChecks: readonly ApiCheck[] = [

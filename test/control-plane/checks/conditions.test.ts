@@ -1,9 +1,5 @@
 import { expect, test } from 'vitest'
-import {
-  apiServices,
-  nodeConditions,
-  noStuckNamespaces,
-} from '../../../src/control-plane/checks/conditions.ts'
+import { apiServices, nodeConditions, noStuckNamespaces } from '../../../src/control-plane/checks/list.ts'
 import { contextOf, healthy } from './support.ts'
 
 test('conditions of nodes, APIServices and namespaces are warnings that name their objects', async () => {

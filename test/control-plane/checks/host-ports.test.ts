@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { portsAreFree } from '../../../src/control-plane/checks/host-ports.ts'
+import { portsAreFree } from '../../../src/control-plane/checks/list.ts'
 import { contextOf, healthy } from './support.ts'
 
 test("only a user's living pod with a TCP port of the control plane is named", async () => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { builtInRoles } from '../../../src/control-plane/checks/roles.ts'
+import { builtInRoles } from '../../../src/control-plane/checks/list.ts'
 import { contextOf, healthy } from './support.ts'
 
 const binding = (role: string, labels = {}) => ({ metadata: { labels }, roleRef: { name: role } })

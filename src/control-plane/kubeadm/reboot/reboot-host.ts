@@ -1,4 +1,5 @@
 import { HoldfastError } from '../../../base/errors.ts'
+import { type Host, HostCommandError } from '../../../base/exec/host.ts'
 import {
   isKubeletReplaced,
   isMasterHost,
@@ -6,6 +7,7 @@ import {
   type RebootNode,
   survivesReboot,
 } from '../../../core/plan/reboot.ts'
+import { holdPackages } from '../host/packages.ts'
 import { rebootCommand } from '../host/reboot-command.ts'
 import { readInstallation } from '../observe/installation.ts'
 import { drain, uncordonHosts } from '../steps/drain.ts'
@@ -13,7 +15,6 @@ import { transferLeadership } from '../steps/members.ts'
 import { whileDrained } from '../steps/settings.ts'
 import { type ConnectedNode, connected, type StepContext } from '../steps/step-context.ts'
 import { isRebootRequired, type RebootObservation, readBoot } from './observe.ts'
-import { runPatch, unheldPackages, untilNoPatchRuns } from './patch.ts'
 import type { Turns } from './record.ts'
 import { untilBack } from './until-back.ts'
 
@@ -122,3 +123,56 @@ function withoutClients(
   const master = observed.nodes.find((node) => node.name === name && isMasterHost(node))
   return master && survivesReboot(observed) ? whileDrained(context, observed, master, action) : action()
 }
+
+const patchLog = '/var/log/holdfast-patch.log'
+const patchLock = '/run/holdfast-patch'
+const patchTimeoutMs = 3_600_000
+
+/** The output goes to a file, because a package manager that writes to a dropped connection would die halfway. */
+const patchScript = `
+(umask 077; : >${patchLog})
+(eval "$HOLDFAST_PATCH") >>${patchLog} 2>&1 </dev/null || { status=$?; tail -n 15 ${patchLog} >&2; exit $status; }`
+
+/** A patch runs to completion even if the command that started it was killed. */
+async function untilNoPatchRuns(host: Host): Promise<void> {
+  await host.run(['flock', patchLock, 'true'], { timeoutMs: patchTimeoutMs })
+}
+
+/** The Kubernetes packages that `apt upgrade` would replace, because they are installed and not held. */
+async function unheldPackages(host: Host): Promise<string[]> {
+  const list = 'dpkg-query --list kubeadm kubectl kubelet 2>/dev/null || :'
+  const { stdout } = await host.run(['sh', '-c', list])
+  return [...stdout.matchAll(/^ii +(kube[a-z]+)/gm)].map(([, name = '']) => name)
+}
+
+/**
+ * Runs the user's shell command as root.
+ * @param held packages for apt to hold during the patch
+ * @throws HoldfastError `patch-failed`
+ */
+async function runPatch(host: Host, patch: string, held: readonly string[]): Promise<void> {
+  const release = async (): Promise<unknown> => held.length > 0 && host.run(['apt-mark', 'unhold', ...held])
+  await holdPackages(host, held)
+  try {
+    // With `--close`, a daemon that the patch starts does not inherit the lock.
+    await host.run(['flock', '--close', patchLock, 'sh', '-c', patchScript], {
+      env: { HOLDFAST_PATCH: patch, DEBIAN_FRONTEND: 'noninteractive' },
+      timeoutMs: patchTimeoutMs,
+    })
+  } catch (error) {
+    // After a lost connection, the patch may still be running.
+    if (!(error instanceof HostCommandError)) throw error
+    await release().catch(() => {})
+    throw patchFailed(error)
+  }
+  await release()
+}
+
+const patchFailed = ({ host, reason, exitStatus, stderr }: HostCommandError): HoldfastError =>
+  new HoldfastError(
+    'patch-failed',
+    `The patch failed on ${host} (${reason ?? `exit code ${exitStatus}`})\n${stderr}`.trim(),
+    {
+      remedy: `${host} was not rebooted, and is still cordoned. The full output is in ${patchLog} on the host. Rerun the command to resume.`,
+    },
+  )

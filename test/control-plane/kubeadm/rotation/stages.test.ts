@@ -25,7 +25,7 @@ import {
   withSigner,
 } from '../../../../src/control-plane/kubeadm/pki/rotation-stages.ts'
 import { snapshotKeyFile, snapshotKeyOf } from '../../../../src/control-plane/kubeadm/pki/snapshot-key.ts'
-import { publishAuthority, reissue } from '../../../../src/control-plane/kubeadm/rotation/steps.ts'
+import { publishAuthority, reissue } from '../../../../src/control-plane/kubeadm/rotation/rotate.ts'
 import { flagIn, parsePod } from '../../../../src/kube/kubeadm/static-pod.ts'
 import {
   certificateInfo,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { renewCniTokens } from '../../../../src/control-plane/kubeadm/rotation/steps.ts'
+import { renewCniTokens } from '../../../../src/control-plane/kubeadm/rotation/rotate.ts'
 import { seenWith } from '../seen.ts'
 
 const podOf = (name: string, path: string) => ({
