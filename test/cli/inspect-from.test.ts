@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { stringifyKubernetesYaml } from '../../src/base/kubernetes-yaml.ts'
 import { dumpCommand } from '../../src/features/inspect/dump/contents.ts'
 import { documentReader } from '../../src/features/inspect/dump/documents.ts'
-import { bundledNode, bundledPod } from '../../src/operations/support/objects.ts'
+import { bundledNode, bundledPod } from '../../src/operations/support/bundle.ts'
 import { clusterOf } from '../features/inspect/clusters.ts'
 import { type TestCli, testCli } from './support.ts'
 

@@ -1,12 +1,13 @@
 import { exitCodes } from '../../base/error-codes.ts'
+import { warning } from '../../base/errors.ts'
 import type { ListedBackup } from '../../operations/backups/backups.ts'
 import { inUnits } from '../../state/store/heartbeats.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { asText, printItems, printResult } from '../print.ts'
 import { registerBackupContents } from './backup-contents.ts'
-import { registerBackupKeys } from './backup-keys.ts'
 import { registerBackupVerify } from './backup-verify.ts'
+import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
 import { mebibytes } from './etcd.ts'
 
 const examples = `
@@ -49,7 +50,7 @@ export function registerBackup(program: CliCommand, cli: Cli): void {
     .run((options, id: string) => deleteCopies(cli, options, id))
   registerBackupVerify(backup, cli)
   registerBackupContents(backup, cli)
-  registerBackupKeys(backup, cli)
+  registerKeys(backup, cli)
 }
 
 async function deleteCopies(cli: Cli, options: CommonOptions & { yes?: boolean }, id: string): Promise<void> {
@@ -84,4 +85,61 @@ function printBackups(cli: Cli, options: CommonOptions, backups: readonly Listed
     backup.damage ? 'DAMAGED' : backup.onMaster ? `on ${backup.onMaster}` : 'yes',
     ...(hasCopies ? [backup.copiedTo ? 'yes' : 'no'] : []),
   ])
+}
+
+const keyExamples = `
+On existing hosts, backups are encrypted to the backup key of every operator.
+
+Examples:
+  holdfast backup list-keys shop
+  holdfast backup revoke-key age1… --cluster shop --yes`
+
+const stillReadable = warning(
+  'cluster.spec.backups.revokedKeys',
+  "a revoked key still decrypts older backups, which contain the cluster's CAs, keys and passwords",
+  "If it is compromised, also run the `holdfast certs` rotations, and replace the destination's access key and the passwords in the spec.",
+)
+
+function registerKeys(backup: CliCommand, cli: Cli): void {
+  backup
+    .subcommand('list-keys [NAME]', 'List the backup keys of a cluster on existing hosts.', keyExamples)
+    .withOutput()
+    .runOnCluster(async (name, options) => {
+      const { listBackupKeys } = await import('../../operations/backups/keys.ts')
+      const keys = await cli.operateOn(options, name, (operation, { declaration }) =>
+        listBackupKeys(operation, declaration.cluster),
+      )
+      printItems(cli, options, { keys }, ['recipient', 'yours', 'status', 'used on', 'added by'], (key) => [
+        key.recipient,
+        key.own ? 'yes' : 'no',
+        key.revoked ? 'revoked' : 'active',
+        key.hosts.join(',') || '-',
+        key.addedBy ?? 'unknown',
+      ])
+    })
+  withChangeOptions(
+    backup.subcommand(
+      'revoke-key <RECIPIENT>',
+      'Stop encrypting backups to a key. Without --yes, show the plan.',
+      keyExamples,
+    ),
+  ).runOnCluster((name, options: ChangeFlags, recipient) => revokeKey(cli, options, name, recipient))
+}
+
+async function revokeKey(cli: Cli, options: ChangeFlags, name: string, recipient: string): Promise<void> {
+  const [{ refuseUnknownKey, withRevokedKey }, { changeCluster }, { openCluster }] = await Promise.all([
+    import('../../operations/backups/keys.ts'),
+    import('../../operations/cluster/change.ts'),
+    import('../../operations/operation.ts'),
+  ])
+  await planOrChange(cli, options, {
+    cluster: name,
+    command: `backup revoke-key ${recipient} --cluster ${name}`,
+    change: (declaration) => withRevokedKey(declaration, recipient),
+    async run(operation, ...rest) {
+      await refuseUnknownKey(operation, (await openCluster(operation, name)).declaration.cluster, recipient)
+      const plan = await changeCluster(operation, ...rest)
+      return { ...plan, problems: [...plan.problems, stillReadable] }
+    },
+  })
 }

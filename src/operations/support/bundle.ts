@@ -11,6 +11,7 @@ import { version } from '../../base/version.ts'
 import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
+import type { Node, Pod } from '../../kube/api/objects.ts'
 import { ignoreUnreadable } from '../../state/backups/backup.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { backupsOf } from '../backups/store.ts'
@@ -22,7 +23,6 @@ import { listEvents } from '../events/events.ts'
 import { pods, units } from '../machines/log-sources.ts'
 import { journalCommand, podLogScript } from '../machines/logs.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
-import { bundledNode, bundledPod } from './objects.ts'
 import { knownSecrets, redactor, withoutFreeTexts } from './redact.ts'
 
 export interface SupportBundle {
@@ -154,4 +154,34 @@ function logCommands(
     ['routes.txt', ['ip', 'route']],
     ['failed-units.txt', ['systemctl', '--failed', '--no-pager']],
   ])
+}
+
+const mirror = 'kubernetes.io/config.mirror'
+
+/** A bundle keeps enough of Nodes and pods for `inspect --from`, but no free text. Pure. */
+export const bundledNode = ({ metadata: { name, labels } = {}, spec, status }: Node): object => ({
+  name,
+  metadata: { name, labels },
+  spec,
+  status,
+})
+
+export function bundledPod({ metadata, spec, status }: Pod): object {
+  const { name, namespace, labels, ownerReferences, deletionTimestamp, annotations } = metadata ?? {}
+  return {
+    name,
+    metadata: {
+      name,
+      namespace,
+      labels,
+      ownerReferences,
+      deletionTimestamp,
+      annotations: { [mirror]: annotations?.[mirror] },
+    },
+    spec: {
+      nodeName: spec?.nodeName,
+      containers: spec?.containers.map((one) => ({ name: one.name, image: one.image })),
+    },
+    status,
+  }
 }

@@ -1,10 +1,14 @@
-import { parse } from 'node:path'
-import { InvalidInputError } from '../../../base/errors.ts'
+import { createReadStream } from 'node:fs'
+import { readdir, stat } from 'node:fs/promises'
+import { basename, join, parse, relative } from 'node:path'
+import { setFlagsFromString } from 'node:v8'
+import { InvalidInputError, isErrno, messageOf } from '../../../base/errors.ts'
+import { wideEncodingOf } from '../../../spec/input.ts'
 import { gatherWithApplications } from '../applications/read.ts'
 import { hostOf } from '../facts.ts'
 import { type Inspection, inspectionOf, type ReportOptions } from '../report.ts'
-import { dumpCommand } from './contents.ts'
-import { readDump } from './read-dump.ts'
+import { type Dump, dumpCommand, emptyDump, fileHandler } from './contents.ts'
+import { documentReader } from './documents.ts'
 import { dumpSource } from './source.ts'
 
 type DumpOptions = Omit<ReportOptions, 'cluster' | 'nowMs'> &
@@ -37,4 +41,70 @@ export async function inspectDump(path: string, options: DumpOptions): Promise<I
       `To make a new dump, run \`${dumpCommand}\`.`,
     )
   }
+}
+
+/** gzip, zip, xz, zstd and bzip2. */
+const archiveStart = /^(1f8b|504b0304|fd377a58|28b52ffd|425a68)/
+
+/**
+ * Reads the Kubernetes objects in a file, or in all JSON and YAML files below a directory, whichever tool wrote them.
+ * @throws InvalidInputError if it cannot be read, is too large, or has no Nodes
+ */
+async function readDump(path: string): Promise<Dump> {
+  // Parsing makes so much garbage that V8 would grow its young generation to 128 MB.
+  setFlagsFromString('--semi-space-growth-factor=1')
+  const dump = emptyDump()
+  const found = await stat(path).catch((error: unknown) => {
+    const reason = isErrno(error, 'ENOENT') ? 'does not exist' : `cannot be read: ${messageOf(error)}`
+    throw new InvalidInputError(`${path} ${reason}`, [], 'Specify a file or directory with --from.')
+  })
+  async function read(at: string, isDirectory: boolean): Promise<void> {
+    const name = relative(path, at) || basename(path)
+    try {
+      if (!isDirectory) return await readFile(dump, at, name, at === path)
+      // Symbolic links are not followed, because they may lead out of the dump.
+      for (const entry of await readdir(at, { withFileTypes: true }))
+        if (entry.isDirectory() || (entry.isFile() && /^[^.].*\.(json|ya?ml)$/i.test(entry.name)))
+          await read(join(at, entry.name), entry.isDirectory())
+    } catch (error) {
+      if (error instanceof InvalidInputError) throw error
+      dump.damage.set(name, messageOf(error))
+    }
+  }
+  await read(path, found.isDirectory())
+  if (dump.resources.get('nodes')?.objects.size) return { ...dump, atMs: dump.atMs || found.mtimeMs }
+  const [damage] = dump.damage
+  throw new InvalidInputError(
+    damage
+      ? `Cannot read the Nodes in ${path}. ${damage.join(': ')}`
+      : `${path} has no Kubernetes Nodes in JSON or YAML`,
+    [],
+    `To make a complete dump, run \`${dumpCommand}\`.`,
+  )
+}
+
+async function readFile(dump: Dump, path: string, name: string, isOnlyFile: boolean): Promise<void> {
+  // A bundle also has files that are not from the API. Errors in those do not matter.
+  let isRelevant = isOnlyFile
+  const reader = documentReader(
+    fileHandler(dump, name, (reason) => {
+      if (isRelevant && !dump.damage.has(name)) dump.damage.set(name, reason)
+    }),
+  )
+  let decoder: InstanceType<typeof TextDecoder> | undefined
+  for await (const bytes of createReadStream(path) as AsyncIterable<Buffer>) {
+    if (!decoder) {
+      if (archiveStart.test(bytes.toString('hex', 0, 4)) || bytes.toString('latin1', 257, 262) === 'ustar')
+        throw isOnlyFile
+          ? new InvalidInputError(`${path} is an archive`, [], 'Unpack it, and pass the result to --from.')
+          : new Error('it is an archive')
+      const encoding = wideEncodingOf(bytes)
+      if (encoding === 'utf-32') throw new Error('it is not UTF-8 or UTF-16 text')
+      decoder = new TextDecoder(encoding)
+    }
+    const text = decoder.decode(bytes, { stream: true })
+    isRelevant ||= /^\W*(apiVersion|kind|metadata|items)"?:/.test(text.slice(0, 200))
+    reader.push(text)
+  }
+  reader.end()
 }
