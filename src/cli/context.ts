@@ -7,8 +7,7 @@ import type { Cluster, Operation, RestoreHooks } from '../operations/operation.t
 import type { StateStore } from '../state/store/store.ts'
 import { isLocal } from './become-root.ts'
 import { type Colours, coloursFor } from './colours.ts'
-import type { Io } from './io.ts'
-import { withCommandName } from './io.ts'
+import { type Io, withCommandName } from './io.ts'
 import { ownedHome } from './owned-home.ts'
 import { createRenderer } from './render.ts'
 

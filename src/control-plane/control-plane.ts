@@ -1,5 +1,4 @@
-import type { Problem } from '../base/errors.ts'
-import { HoldfastError } from '../base/errors.ts'
+import { HoldfastError, type Problem } from '../base/errors.ts'
 import type { Progress } from '../base/events.ts'
 import type { Host } from '../base/exec/host.ts'
 import type { Provisioner } from '../clouds/cloud.ts'

@@ -1,7 +1,6 @@
 import { bech32 } from '@scure/base'
 import { parseBucketUrl } from '../base/aws/bucket.ts'
-import type { Problem } from '../base/errors.ts'
-import { error } from '../base/errors.ts'
+import { error, type Problem } from '../base/errors.ts'
 import type { CloudDefinition } from './cloud-definition.ts'
 import { durationMs } from './repair.ts'
 import { caRemedy, certificatesError } from './settings/validate-access.ts'

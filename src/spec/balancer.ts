@@ -1,5 +1,4 @@
-import type { Problem } from '../base/errors.ts'
-import { InvalidInputError } from '../base/errors.ts'
+import { InvalidInputError, type Problem } from '../base/errors.ts'
 import { parseIpv4 } from './cidr.ts'
 import type { BalancerSpec, ClusterSpec } from './types.ts'
 

@@ -5,8 +5,7 @@ import { withoutV } from './kubernetes-version.ts'
 import { isNetworkPreset } from './networking.ts'
 import type { ClusterInput, InstanceGroupInput } from './schema.ts'
 import { CLUSTER_SETTINGS, settingsIn } from './settings/types.ts'
-import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
-import { hostsZone } from './types.ts'
+import { type ClusterSpec, hostsZone, type InstanceGroupSpec } from './types.ts'
 import { freeRange } from './validate-ranges.ts'
 
 /** The first free one is used. */

@@ -1,5 +1,4 @@
-import type { Problem } from '../base/errors.ts'
-import { warning } from '../base/errors.ts'
+import { type Problem, warning } from '../base/errors.ts'
 import { cloudNames, clouds } from '../clouds/registry.ts'
 import { clusterWithDefaults } from './defaults.ts'
 import { type FlagReader, flagReader, type ListFlag, type NumberFlag } from './flag-values.ts'

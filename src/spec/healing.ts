@@ -1,5 +1,4 @@
-import type { Problem } from '../base/errors.ts'
-import { error } from '../base/errors.ts'
+import { error, type Problem } from '../base/errors.ts'
 import { mastersAmong, poolAmong } from './host-roles.ts'
 import { defaultRepairAfter, durationMs, shortestRepairMs } from './repair.ts'
 import type { ClusterSpec } from './types.ts'

@@ -1,11 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { Problem } from '../base/errors.ts'
-import { error, warning } from '../base/errors.ts'
+import { error, type Problem, warning } from '../base/errors.ts'
 import { assignSeats } from './defaults.ts'
 import { inputLimits, type Source } from './input.ts'
 import { hostGroups } from './master-groups.ts'
-import type { ParseOptions } from './parse.ts'
-import { inOrder, type ParsedFile, parseDocuments, type SpecDocument } from './parse.ts'
+import { inOrder, type ParsedFile, type ParseOptions, parseDocuments, type SpecDocument } from './parse.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 import { type Circumstances, routesOf, validateDeclaration } from './validate.ts'
 

@@ -1,7 +1,6 @@
 import { dirname, resolve } from 'node:path'
 import type { z } from 'zod'
-import type { Problem } from '../base/errors.ts'
-import { error } from '../base/errors.ts'
+import { error, type Problem } from '../base/errors.ts'
 import { isObject } from '../base/shape.ts'
 import { expandHome } from '../base/system/home.ts'
 import { clusterWithDefaults, type DefaultsContext, groupWithDefaults } from './defaults.ts'

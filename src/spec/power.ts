@@ -1,6 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { Problem } from '../base/errors.ts'
-import { error } from '../base/errors.ts'
+import { error, type Problem } from '../base/errors.ts'
 import type { HostSpec, PowerSpec } from './types.ts'
 
 /** Fence agents read a dash in an option's name as an underscore. */

@@ -1,5 +1,4 @@
-import type { Problem } from '../base/errors.ts'
-import { warning } from '../base/errors.ts'
+import { type Problem, warning } from '../base/errors.ts'
 import { cloudNames, definitionOf } from '../clouds/registry.ts'
 import { backupProblems } from './backups.ts'
 import { chartProblems } from './charts/validate.ts'

@@ -1,7 +1,6 @@
 import { InvalidInputError } from '../../base/errors.ts'
 import type { CliCommand } from '../command.ts'
-import type { Cli, CommonOptions } from '../context.ts'
-import { kopsClusterName } from '../context.ts'
+import { type Cli, type CommonOptions, kopsClusterName } from '../context.ts'
 import { declareFromSources } from '../declare.ts'
 import { ignoreOption } from '../options.ts'
 import { declareAndShow } from './create.ts'

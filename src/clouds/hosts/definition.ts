@@ -1,6 +1,5 @@
 import { z } from 'zod'
-import type { Problem } from '../../base/errors.ts'
-import { error } from '../../base/errors.ts'
+import { error, type Problem } from '../../base/errors.ts'
 import { BALANCER_KINDS, balancerProblems } from '../../spec/balancer.ts'
 import type { CloudDefinition } from '../../spec/cloud-definition.ts'
 import { etcdDefaults } from '../../spec/etcd-defaults.ts'

@@ -1,7 +1,6 @@
 import { isIPv4 } from 'node:net'
 import { retry } from '../../base/until.ts'
-import type { HostNode } from '../../core/plan/host-node.ts'
-import { masterManifests } from '../../core/plan/host-node.ts'
+import { type HostNode, masterManifests } from '../../core/plan/host-node.ts'
 import { isKubeReason, type KubeApi } from '../api/api.ts'
 import type { Node } from '../api/objects.ts'
 

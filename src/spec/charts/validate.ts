@@ -1,5 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
-import { blocker, error, warning } from '../../base/errors.ts'
+import { blocker, error, type Problem, warning } from '../../base/errors.ts'
 import { definitionOf } from '../../clouds/registry.ts'
 import { labelError } from '../names.ts'
 import { andList } from '../nearest.ts'

@@ -1,6 +1,5 @@
 import { X509Certificate } from 'node:crypto'
-import type { Problem } from '../../base/errors.ts'
-import { error, warning } from '../../base/errors.ts'
+import { error, type Problem, warning } from '../../base/errors.ts'
 import { isObject } from '../../base/shape.ts'
 import { type Path, pathText } from '../yaml-source.ts'
 import { isReference } from './references.ts'

@@ -1,6 +1,5 @@
 import { posix } from 'node:path'
-import type { Problem } from '../../base/errors.ts'
-import { blocker, warning } from '../../base/errors.ts'
+import { blocker, type Problem, warning } from '../../base/errors.ts'
 import { isObject } from '../../base/shape.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import { isPlugin } from '../networking.ts'

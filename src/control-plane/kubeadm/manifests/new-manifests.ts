@@ -1,6 +1,5 @@
 import { isIPv6 } from 'node:net'
-import type { Problem } from '../../../base/errors.ts'
-import { error } from '../../../base/errors.ts'
+import { error, type Problem } from '../../../base/errors.ts'
 import { type HostNode, masterManifests } from '../../../core/plan/host-node.ts'
 import {
   flagIn,

@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { error } from '../../../base/errors.ts'
+import { error, type Problem } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import type { Mount } from '../../../kube/kubeadm/static-pod.ts'
 import type { CarriedFile } from './master-files.ts'

@@ -1,6 +1,5 @@
 import type { SshHost } from '../../../base/exec/ssh.ts'
-import type { SshOptions } from '../../../clouds/ssh.ts'
-import { connectTo } from '../../../clouds/ssh.ts'
+import { connectTo, type SshOptions } from '../../../clouds/ssh.ts'
 import { hasSpares, poolAmong } from '../../../spec/host-roles.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { type Clients, openClients } from '../connect/clients.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { warning } from '../../../base/errors.ts'
+import { type Problem, warning } from '../../../base/errors.ts'
 import { isObject } from '../../../base/shape.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import type { Deployment } from '../../../kube/api/objects.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { error } from '../../../base/errors.ts'
+import { error, type Problem } from '../../../base/errors.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import type { Node, Pod, PodSpec } from '../../../kube/api/objects.ts'

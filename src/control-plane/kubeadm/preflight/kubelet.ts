@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { error, warning } from '../../../base/errors.ts'
+import { error, type Problem, warning } from '../../../base/errors.ts'
 import { isObject } from '../../../base/shape.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
 import { andList } from '../../../spec/nearest.ts'

@@ -1,6 +1,5 @@
 import { ports } from '../../../base/constants.ts'
-import type { Problem } from '../../../base/errors.ts'
-import { error } from '../../../base/errors.ts'
+import { error, type Problem } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import {

@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { error, warning } from '../../../base/errors.ts'
+import { error, type Problem, warning } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { containerdConfigFile } from '../host/paths.ts'

@@ -1,5 +1,4 @@
-import type { Problem } from '../../../base/errors.ts'
-import { error, warning } from '../../../base/errors.ts'
+import { error, type Problem, warning } from '../../../base/errors.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
 import { isExpiring } from '../../../core/plan/recycle-bin.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
