@@ -91,6 +91,15 @@ export const succeeds = (work: Promise<unknown>): Promise<boolean> =>
     () => false,
   )
 
+/** Undefined if the call throws. */
+export function tryCall<T>(call: () => T): T | undefined {
+  try {
+    return call()
+  } catch {
+    return undefined
+  }
+}
+
 /** For `catch`: these errors become `undefined`, and all others are rethrown. */
 export const ignoreErrno =
   (...codes: string[]) =>

@@ -1,4 +1,4 @@
-import { HoldfastError, hasCode } from './errors.ts'
+import { HoldfastError, hasCode, tryCall } from './errors.ts'
 import { isObject, type Shape, ShapeError, type Struct, struct } from './shape.ts'
 
 /** A newer release wrote this data. It is not corrupt, and must not be changed or acted on. */
@@ -81,11 +81,7 @@ export function checked<T>(shape: Shape<T>, value: unknown, where: string): T {
 
 /** Undefined if it is not JSON. Node's own message is dropped, because it quotes the text. */
 export function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
+  return tryCall(() => JSON.parse(text))
 }
 
 const brokenRecord = (where: string, why: string): HoldfastError =>

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import type { ErrorCode } from '../base/error-codes.ts'
-import { HoldfastError, InvalidInputError, interrupted, type Problem } from '../base/errors.ts'
+import { HoldfastError, InvalidInputError, interrupted, type Problem, tryCall } from '../base/errors.ts'
 import type { ProgressEvent } from '../base/events.ts'
 
 export interface CallOptions {
@@ -125,11 +125,7 @@ function runProcess(
 }
 
 function eventIn(line: string): ProgressEvent | { type: 'error'; error: ReportedError } | undefined {
-  try {
-    return line.startsWith('{"type":') ? JSON.parse(line) : undefined
-  } catch {
-    return undefined
-  }
+  return line.startsWith('{"type":') ? tryCall(() => JSON.parse(line)) : undefined
 }
 
 /** Test runners show only an error's message, so it lists the problems too. */

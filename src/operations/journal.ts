@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { messageOf } from '../base/errors.ts'
+import { messageOf, tryCall } from '../base/errors.ts'
 import { isTooNew, jsonFormat } from '../base/format.ts'
 import { objectWith, oneOf } from '../base/shape.ts'
 import type { PlanStep } from '../core/steps.ts'
@@ -87,11 +87,7 @@ export async function journaledKinds(store: StateStore, cluster: string): Promis
 /** The journals that this release can read, oldest first. */
 export async function readJournals(store: StateStore, cluster: string): Promise<JournalRecord[]> {
   return (await store.entries(keys.operations(cluster))).flatMap(({ key, value }) => {
-    try {
-      return [journalFormat.parse(value, key)]
-    } catch {
-      return []
-    }
+    return tryCall(() => journalFormat.parse(value, key)) ?? []
   })
 }
 

@@ -1,4 +1,5 @@
 import { createDecipheriv, createPrivateKey, createPublicKey, diffieHellman, hkdfSync } from 'node:crypto'
+import { tryCall } from '../base/errors.ts'
 import { checked, parseJson, refuseNewer } from '../base/format.ts'
 import { isObject, mapOf, object, oneOf, string } from '../base/shape.ts'
 
@@ -49,11 +50,7 @@ export function unseal(
 const sealedShape = object<Sealed>({ format: oneOf(format), to: string, from: string, data: string })
 
 function parse(text: string): Sealed | undefined {
-  try {
-    return sealedShape(parseJson(text), '')
-  } catch {
-    return undefined
-  }
+  return tryCall(() => sealedShape(parseJson(text), ''))
 }
 
 /** The number in `format`; undefined if the text has none. */

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { installedLabel } from '../../base/constants.ts'
+import { tryCall } from '../../base/errors.ts'
 import type { Found, ManagedFields, Manifest } from './manifest.ts'
 import { merge, type Setters } from './merge.ts'
 
@@ -104,18 +105,13 @@ function withMarks({ manifest, component }: Wanted, object: Found): Found {
 function manifestIn(found: Found): unknown {
   const isCopy = isSetByOthers(found, installedLabel)
   const isForeign = !isCopy && isSetByOthers(found, lastManifest)
-  try {
-    return isForeign ? undefined : JSON.parse(unpack(found.metadata?.annotations?.[lastManifest] ?? ''))
-  } catch {
-    return undefined
-  }
+  return isForeign
+    ? undefined
+    : tryCall(() => JSON.parse(unpack(found.metadata?.annotations?.[lastManifest] ?? '')))
 }
 
 /** Returns an empty string for corrupt input. */
 function unpack(packed: string): string {
-  try {
-    return inflateRawSync(Buffer.from(packed, 'base64'), { maxOutputLength: maxManifestBytes }).toString()
-  } catch {
-    return ''
-  }
+  const bytes = Buffer.from(packed, 'base64')
+  return tryCall(() => inflateRawSync(bytes, { maxOutputLength: maxManifestBytes }).toString()) ?? ''
 }

@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { sha256Of } from '../../base/digest.ts'
+import { tryCall } from '../../base/errors.ts'
 import { HostCommandError } from '../../base/exec/host.ts'
 import { formatIpv4 } from '../../spec/cidr.ts'
 import { command } from '../command.ts'
@@ -31,11 +32,7 @@ export const listRules = (what: string): Promise<string> =>
 
 /** Undefined if it cannot be read. For files in /proc and /sys, a synchronous read takes the least CPU time. */
 export function readKernel(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8').trim()
-  } catch {
-    return undefined
-  }
+  return tryCall(() => readFileSync(path, 'utf8').trim())
 }
 
 /** The device for each destination in the main routing table. Keys are CIDRs. */

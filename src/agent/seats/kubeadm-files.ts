@@ -1,10 +1,10 @@
 import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { renewMark } from '../../base/constants.ts'
-import { succeeds } from '../../base/errors.ts'
+import { succeeds, tryCall } from '../../base/errors.ts'
 import type { DatedCertificate, Validity } from '../../core/repair/renewal.ts'
 import { certificateInfo, isIssuedBy, verifyPair } from '../../state/pki/certificates.ts'
-import { type KubeconfigContext, parseKubeconfig } from '../../state/pki/kubeconfig.ts'
+import { parseKubeconfig } from '../../state/pki/kubeconfig.ts'
 import { readIfThere } from '../files.ts'
 
 /** kubeadm's certificates on a master, and their issuers. */
@@ -158,12 +158,8 @@ export async function expiryOfKubeconfig(path: string): Promise<string> {
 
 /** Certificate and key of a kubeconfig's user; undefined if the file is incomplete. */
 async function credentials(path: string, text: string): Promise<(string | undefined)[]> {
-  let context: KubeconfigContext
-  try {
-    context = parseKubeconfig(text, path)
-  } catch {
-    return []
-  }
+  const context = tryCall(() => parseKubeconfig(text, path))
+  if (!context) return []
   // Only a missing file counts as incomplete. Any other error must not get a good kubeconfig deleted.
   const { cert, certFile, key, keyFile } = context
   return Promise.all([cert ?? (certFile && readIfThere(certFile)), key ?? (keyFile && readIfThere(keyFile))])

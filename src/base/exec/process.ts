@@ -11,7 +11,7 @@ import {
 } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { basename } from 'node:path'
-import { HoldfastError, isErrno } from '../errors.ts'
+import { HoldfastError, isErrno, tryCall } from '../errors.ts'
 import { bootId, startTimeOf } from '../system/process-identity.ts'
 import { runsAsRoot } from '../system/process-owner.ts'
 import { until } from '../until.ts'
@@ -149,11 +149,8 @@ function rotateLargeLog(path: string): void {
 /** Sends SIGKILL and waits for the process to exit. Returns false if it is still running after `timeoutMs`. */
 export async function killProcess(identity: ProcessIdentity, timeoutMs = 5_000): Promise<boolean> {
   if (await isRunning(identity)) {
-    try {
-      process.kill(identity.pid, 'SIGKILL')
-    } catch {
-      // It has already exited.
-    }
+    // It may have exited meanwhile.
+    tryCall(() => process.kill(identity.pid, 'SIGKILL'))
   }
   return (await until(async () => !(await isRunning(identity)), { timeoutMs, everyMs: 20 })) ?? false
 }

@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process'
+import { tryCall } from '../errors.ts'
 
 export interface ProcessOptions {
   timeoutMs: number
@@ -116,9 +117,6 @@ export const failedToStart = (startError: NodeJS.ErrnoException): ProcessResult 
 })
 
 function send(target: number, signal: NodeJS.Signals): void {
-  try {
-    process.kill(target, signal)
-  } catch {
-    // It has already exited.
-  }
+  // It may have exited already.
+  tryCall(() => process.kill(target, signal))
 }

@@ -1,18 +1,18 @@
-import { Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { exitCodes } from '../../base/error-codes.ts'
 import { InvalidInputError } from '../../base/errors.ts'
+import type { MaxUnavailable } from '../../core/plan/max-unavailable.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { declareFromSources } from '../declare.ts'
 import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
 import { formatProblem } from '../format-error.ts'
-import { type FileOptions, fileOption, flagWords } from '../options.ts'
+import { durationMs, type FileOptions, fileOption, flagWords, maxUnavailableOption } from '../options.ts'
 import { asText, printResult } from '../print.ts'
 import { readSources } from '../read-input.ts'
 import { planOrApply } from '../show-plan.ts'
 import { registerAdopt } from './adopt.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
-import { registerReboot } from './reboot.ts'
 import { registerRelease } from './release.ts'
 
 const examples = `
@@ -177,4 +177,81 @@ function registerRemoval(host: CliCommand, cli: Cli, verb: keyof typeof isGone, 
         command: `host ${verb} ${hosts.join(' ')}${drainWords(options)} --yes`,
       }))
     })
+}
+
+const rebootExamples = `
+Reboots the workers first, then the masters one at a time. If it stops, rerun it to resume.
+
+Examples:
+  holdfast host reboot host-d                        Show the plan for one host
+  holdfast host reboot --all --if-needed --yes       Reboot only hosts that require it
+  holdfast host reboot --all --max-unavailable 25% --patch 'apt-get -y upgrade' --yes`
+
+interface RebootFlags extends ChangeFlags {
+  all?: boolean
+  patch?: string
+  ifNeeded?: boolean
+  maxUnavailable?: MaxUnavailable
+}
+
+function registerReboot(host: CliCommand, cli: Cli): void {
+  const command = host
+    .subcommand('reboot [HOST...]', 'Drain, patch and reboot hosts while the cluster runs.', rebootExamples)
+    .option('--all', 'reboot every node in the cluster')
+    .option('--patch <command>', 'shell command to run as root on each host after draining it', patchCommand)
+    .option('--if-needed', 'reboot only hosts whose updated packages need it, after the patch')
+    .addOption(maxUnavailableOption())
+  withDrainOptions(command)
+    .option(
+      '--validation-timeout <duration>',
+      'timeout for each host to come back online (default: 15m)',
+      durationMs,
+    )
+    .withOutput()
+    .option('-y, --yes', 'apply the plan')
+    .run(async (options: RebootFlags, hosts: string[]) => {
+      const { all = false, patch, ifNeeded = false, maxUnavailable } = options
+      const [first] = hosts
+      if (all === (first !== undefined))
+        throw new InvalidInputError('Specify which hosts to reboot', [], 'Either list them, or use --all.')
+      const [{ rebootHosts }, { clusterWith }] = await Promise.all([
+        import('../../operations/hosts/reboot.ts'),
+        import('../../operations/hosts/hosts.ts'),
+      ])
+      await planOrApply(cli, options, async (operation, apply) => {
+        const cluster =
+          first === undefined || cli.givenName(undefined, options) !== undefined
+            ? await cli.clusterName(undefined, options)
+            : (await clusterWith(operation, first, undefined)).cluster
+        const plan = await rebootHosts(operation, cluster, {
+          hosts: all ? undefined : [...new Set(hosts)],
+          patch,
+          ifNeeded,
+          maxUnavailable,
+          backWithinMs: options.validationTimeout,
+          drain: drainSettings(options),
+          apply,
+        })
+        return { ...plan, isComplete: !plan.mayBeIncomplete, command: commandOf(cluster, hosts, options) }
+      })
+    })
+}
+
+/** An unset variable in a script must not turn a patch into a plain reboot. */
+function patchCommand(text: string): string {
+  if (text.trim() === '')
+    throw new InvalidArgumentError('It is empty. To reboot without a patch, omit the flag.')
+  return text
+}
+
+function commandOf(cluster: string, hosts: readonly string[], options: RebootFlags): string {
+  const { all, patch, ifNeeded, maxUnavailable } = options
+  const flags = flagWords({
+    all,
+    cluster,
+    patch: patch && `'${patch.replaceAll("'", `'\\''`)}'`,
+    'if-needed': ifNeeded,
+    'max-unavailable': maxUnavailable,
+  })
+  return `${['host reboot', ...hosts].join(' ')}${flags}${drainWords(options)} --yes`
 }

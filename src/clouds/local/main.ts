@@ -1,7 +1,7 @@
 import { appendFileSync, existsSync, renameSync, rmdirSync, rmSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { messageOf } from '../../base/errors.ts'
+import { messageOf, tryCall } from '../../base/errors.ts'
 import { type ProgressEvent, type Report, withoutRepeats } from '../../base/events.ts'
 import { type Home, homeFolders, resolveHome } from '../../base/system/home.ts'
 import { hostLockFile, takeHostLock } from '../../base/system/host-lock.ts'
@@ -112,11 +112,8 @@ function leaveNothing(home: Home): void {
     rmSync(folder, { recursive: true, force: true })
   for (const file of [paths.log, `${paths.log}.1`]) rmSync(file, { force: true })
   for (const folder of [paths.clusters, paths.root]) {
-    try {
-      rmdirSync(folder)
-    } catch {
-      // It contains someone else's file.
-    }
+    // It may contain someone else's file.
+    tryCall(() => rmdirSync(folder))
   }
 }
 

@@ -6,7 +6,6 @@ import { clientDependencies } from './api-clients.ts'
 import { applicationsOf } from './applications/applications.ts'
 import type { Applications } from './applications/outcome.ts'
 import type { ApplicationFacts, ApplicationOptions } from './applications/read.ts'
-import { withAssumptions } from './assumptions.ts'
 import { groupByCause } from './causes.ts'
 import { controlPlaneDependencies, instancesOf } from './control-plane.ts'
 import { driftFindings } from './drift.ts'
@@ -219,4 +218,22 @@ function runningOn({ facts, layout }: InspectionContext): (node: string) => stri
     'aggregated API': new Set(serving('aggregated API')),
   })
   return (node) => places.filter(([, nodes]) => nodes.has(node)).map(([name]) => name)
+}
+
+/** If no apiserver is visible, these are unknown for the same reason. */
+const controlPlaneParts = ['etcd-members', 'kubelet-endpoint']
+
+/** Drops the unknowns that `--assume-ha` names, and tells how to name the others. Never drops a failure. Pure. */
+function withAssumptions(
+  dependencies: readonly Dependency[],
+  { facts, layout, assumed }: InspectionContext,
+): Dependency[] {
+  const isHidden = instancesOf('kube-apiserver', facts, layout).length === 0
+  return dependencies.flatMap((one): Dependency[] => {
+    if (!('suspects' in one) || !one.name) return [one]
+    const isPart = isHidden && controlPlaneParts.includes(one.check)
+    if (assumed.includes(one.name) || (isPart && assumed.includes('control-plane'))) return []
+    const remedy = `${one.remedy} Then add --assume-ha ${one.name}.`
+    return [{ ...one, remedy, ...(isPart && { partOf: 'control-plane' }) }]
+  })
 }

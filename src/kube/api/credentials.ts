@@ -1,6 +1,7 @@
 import { readFileSync, statSync } from 'node:fs'
 import { Agent } from 'node:https'
 import { createSecureContext } from 'node:tls'
+import { tryCall } from '../../base/errors.ts'
 import type { KubeconfigContext } from '../../state/pki/kubeconfig.ts'
 
 /** Client credentials. Files are reloaded when they change, such as when kubelet rotates its certificate. */
@@ -67,12 +68,8 @@ export function rotatingAgent(
 }
 
 function stateOf(file: string): string {
-  try {
-    const { ino, mtimeMs, size } = statSync(file)
-    return `${ino}/${mtimeMs}/${size}`
-  } catch {
-    return 'none'
-  }
+  const found = tryCall(() => statSync(file))
+  return found ? `${found.ino}/${found.mtimeMs}/${found.size}` : 'none'
 }
 
 /** Closes idle connections now and the others after their request. */

@@ -1,3 +1,4 @@
+import { tryCall } from '../../base/errors.ts'
 import { type RecordOf, structFormat } from '../../base/format.ts'
 import { boolean, listOf, optional, string, struct } from '../../base/shape.ts'
 
@@ -46,9 +47,5 @@ export function isOnTime(report: NodeReport, nowMs: number): boolean {
 /** Undefined if the report is missing, corrupt or from a newer release. */
 export function reportIn(annotations: Readonly<Record<string, string>>): NodeReport | undefined {
   const text = annotations[reportAnnotation]
-  try {
-    return text === undefined ? undefined : reportFormat.parse(text, reportAnnotation)
-  } catch {
-    return undefined
-  }
+  return text === undefined ? undefined : tryCall(() => reportFormat.parse(text, reportAnnotation))
 }

@@ -5,6 +5,7 @@ import { get as getHttp } from 'node:http'
 import { get as getHttps } from 'node:https'
 import { basename } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { tryCall } from '../../base/errors.ts'
 import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
 
 /*
@@ -18,15 +19,7 @@ const pollMs = 100
 const answerTimeoutMs = 5_000
 const pollTimeoutMs = 1_500
 
-function tryRead<T>(read: () => T): T | undefined {
-  try {
-    return read()
-  } catch {
-    return undefined
-  }
-}
-
-const textOf = (path: string): string => tryRead(() => readFileSync(path, 'utf8')) ?? ''
+const textOf = (path: string): string => tryCall(() => readFileSync(path, 'utf8')) ?? ''
 
 /** A copy of the rule in src/base/system/process-owner.ts, which this file cannot import. */
 const isStartedByRoot = (status: string, cgroup: string): boolean =>
@@ -38,7 +31,7 @@ const isStartedByRoot = (status: string, cgroup: string): boolean =>
  */
 function findProcess({ name, program, having, isUnit }: ComponentFacts): number | undefined {
   const shares = (pid: string, kind: string): boolean =>
-    tryRead(() => readlinkSync(`/proc/${pid}/ns/${kind}`)) === readlinkSync(`/proc/self/ns/${kind}`)
+    tryCall(() => readlinkSync(`/proc/${pid}/ns/${kind}`)) === readlinkSync(`/proc/self/ns/${kind}`)
   for (const pid of readdirSync('/proc')) {
     if (!/^\d+$/.test(pid)) continue
     const words = textOf(`/proc/${pid}/cmdline`)
@@ -105,9 +98,9 @@ async function askHealth(name: string, health: string, timeoutMs?: number): Retu
 async function probe(facts: ComponentFacts, stoppedFolder: string, timeoutMs?: number): Promise<Probed> {
   const { name, health } = facts
   const found = findProcess(facts)
-  const since = found && tryRead(() => startedAt(found))
+  const since = found && tryCall(() => startedAt(found))
   const pid = since ? found : undefined
-  const mark = tryRead(() => statSync(`${stoppedFolder}/${name}`))
+  const mark = tryCall(() => statSync(`${stoppedFolder}/${name}`))
   const answer = pid && health ? await askHealth(name, health, timeoutMs) : undefined
   const ready = pid !== undefined && (answer === undefined || answer.status === 200)
   return {
@@ -121,7 +114,7 @@ async function probe(facts: ComponentFacts, stoppedFolder: string, timeoutMs?: n
 
 /** The newest log of the static pod: kubelet names it after the number of restarts. */
 function newestLog(pod: string): { restarts: number; text: () => string } | undefined {
-  const folders = (tryRead(() => readdirSync('/var/log/pods')) ?? []).filter(
+  const folders = (tryCall(() => readdirSync('/var/log/pods')) ?? []).filter(
     (name) =>
       // The node's name follows, which need not be the host's, and the UID, which has no dashes for a static pod.
       name.startsWith(`kube-system_${pod}-`) && /_[0-9a-f]+$/.test(name),
@@ -132,7 +125,7 @@ function newestLog(pod: string): { restarts: number; text: () => string } | unde
       .map((file) => `/var/log/pods/${folder}/${file}`),
   )
   const newest = files
-    .map((file) => ({ file, at: tryRead(() => statSync(file).mtimeMs) ?? 0 }))
+    .map((file) => ({ file, at: tryCall(() => statSync(file).mtimeMs) ?? 0 }))
     .sort((one, other) => other.at - one.at)[0]?.file
   return newest ? { restarts: Number.parseInt(basename(newest), 10), text: () => textOf(newest) } : undefined
 }
@@ -176,7 +169,7 @@ function expiry(path: string): string | undefined {
   // A kubeconfig holds its certificate in base64.
   const inline = /client-certificate-data: (\S+)/.exec(text)?.[1]
   const pem = inline ? Buffer.from(inline, 'base64').toString() : text
-  return tryRead(() => new Date(new X509Certificate(pem).validTo).toISOString())
+  return tryCall(() => new Date(new X509Certificate(pem).validTo).toISOString())
 }
 
 async function describe(facts: ComponentFacts, stoppedFolder: string): Promise<Probed> {

@@ -1,4 +1,5 @@
 import { createPrivateKey, randomBytes, webcrypto, X509Certificate } from 'node:crypto'
+import { tryCall } from '../../base/errors.ts'
 
 /** A certificate and its key, in PEM. */
 export interface CertificatePair {
@@ -187,11 +188,7 @@ export function certificateInfo(certPem: string): CertificateInfo {
 
 /** Whether the key belongs to the certificate. False if either is unreadable. */
 export function verifyPair(certPem: string, keyPem: string): boolean {
-  try {
-    return new X509Certificate(certPem).checkPrivateKey(createPrivateKey(keyPem))
-  } catch {
-    return false
-  }
+  return tryCall(() => new X509Certificate(certPem).checkPrivateKey(createPrivateKey(keyPem))) ?? false
 }
 
 /** Whether this CA's key signed the certificate. A matching issuer name is not enough. */

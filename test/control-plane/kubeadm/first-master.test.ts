@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { withDnsSpread } from '../../../src/control-plane/kubeadm/plan/dns.ts'
-import { firstMasterProblems } from '../../../src/control-plane/kubeadm/preflight/first-master.ts'
+import { firstMasterProblems } from '../../../src/control-plane/kubeadm/preflight/preflight.ts'
 import { spreadDns } from '../../../src/control-plane/kubeadm/steps/spread-dns.ts'
 
 const ready = { conditions: [{ type: 'Ready', status: 'True' }] }

@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { settingsFor } from '../../../src/control-plane/kubeadm/host/agent-settings.ts'
-import { planHosts } from '../../../src/control-plane/kubeadm/plan/hosts.ts'
-import { listSteps } from '../../../src/control-plane/kubeadm/plan/plan.ts'
+import { listSteps, planHosts } from '../../../src/control-plane/kubeadm/plan/plan.ts'
 import { failoverProblems, planSpares } from '../../../src/control-plane/kubeadm/plan/spares.ts'
 import { withCurrentRoles } from '../../../src/core/healing/roles.ts'
 import { apiRoute, certificateNames } from '../../../src/core/plan/api-route.ts'

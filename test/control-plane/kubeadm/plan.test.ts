@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { HostFacts } from '../../../src/control-plane/kubeadm/host/facts.ts'
-import { planHosts } from '../../../src/control-plane/kubeadm/plan/hosts.ts'
+import { planHosts } from '../../../src/control-plane/kubeadm/plan/plan.ts'
 import { clusterWithDefaults } from '../../../src/spec/defaults.ts'
 
 const roles = { a: 'master', b: 'master', c: 'master', d: 'node' } as const

@@ -1,21 +1,22 @@
 import { readFile } from 'node:fs/promises'
-import type { Identity, InstanceProvider, SeatVolume } from '../../../agent/instance-provider.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Ending, Identity, InstanceProvider, SeatVolume } from '../../../agent/instance-provider.ts'
 import { bucketClient } from '../../../base/aws/bucket.ts'
 import { type AwsClient, awsClient } from '../../../base/aws/client.ts'
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { until } from '../../../base/until.ts'
 import type { Machine } from '../../../core/inventory.ts'
 import type { EtcdName } from '../../../spec/types.ts'
 import { parseStoredCluster } from '../../../state/store/declarations.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { openS3Store } from '../../../state/store/s3.ts'
-import { type Owner, ownerTags, tags } from '../tags.ts'
+import { type Owner, ownerTags, tags, terminationHook } from '../tags.ts'
 import { agentSettingsFormat, assetKey, kubeletFlags, settingsFile } from '../user-data.ts'
 import { attachOwn } from './attach.ts'
 import { callAutoScaling } from './auto-scaling.ts'
 import { bucketBackups } from './backups.ts'
 import { type Ec2, Ec2Error, ec2 } from './ec2.ts'
 import type { Metadata } from './metadata.ts'
-import { untilTerminationNotice } from './termination.ts'
 
 /** How often EC2 is polled. It slows down to twice a minute, to stay far below the account's rate limits. */
 const machinesBackOff = { firstMs: 2_000, longestMs: 30_000 }
@@ -217,5 +218,44 @@ export function withBackOff<T>(
       (error: unknown) => remember(current, messageOf(error)),
     )
     return current.answer
+  }
+}
+
+const pollIntervalMs = 5_000
+const spotNoticeMs = 120_000
+
+/**
+ * Waits until the auto scaling group terminates this instance, or EC2 announces a spot interruption. An interrupted
+ * instance terminates two minutes later, which cannot be postponed.
+ * @see https://docs.aws.amazon.com/autoscaling/ec2/userguide/retrieving-target-lifecycle-state-through-imds.html
+ * @see https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/spot-instance-termination-notices.html
+ */
+async function untilTerminationNotice(
+  { tryRead }: Pick<Metadata, 'tryRead'>,
+  client: AwsClient,
+  instance: { id: string; group(): Promise<string> },
+): Promise<Ending> {
+  const groupWaits = async () =>
+    (await tryRead('meta-data/autoscaling/target-lifecycle-state')) === 'Terminated'
+  const isSpot = (await tryRead('meta-data/instance-life-cycle')) !== 'on-demand'
+  const isInterrupted = async () => isSpot && (await tryRead('meta-data/spot/instance-action')) !== undefined
+  while (!(await groupWaits()) && !(await isInterrupted())) await sleep(pollIntervalMs)
+  const hook = async () => ({
+    AutoScalingGroupName: await instance.group(),
+    InstanceId: instance.id,
+    LifecycleHookName: terminationHook,
+  })
+  return {
+    async postpone() {
+      if (await groupWaits()) await callAutoScaling(client, 'RecordLifecycleActionHeartbeat', await hook())
+    },
+    async proceed() {
+      // After a spot interruption, the lifecycle hook may start late. The instance terminates either way.
+      if (!(await until(groupWaits, { timeoutMs: spotNoticeMs, everyMs: pollIntervalMs }))) return
+      await callAutoScaling(client, 'CompleteLifecycleAction', {
+        ...(await hook()),
+        LifecycleActionResult: 'CONTINUE',
+      })
+    },
   }
 }

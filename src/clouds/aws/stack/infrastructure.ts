@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto'
 import type { AutoScalingGroup } from 'aws-cdk-lib/aws-autoscaling'
 import { CfnKeyPair, type ISecurityGroup, SecurityGroup } from 'aws-cdk-lib/aws-ec2'
-import type { IRole } from 'aws-cdk-lib/aws-iam'
+import { CfnOIDCProvider, type IRole, Role, WebIdentityPrincipal } from 'aws-cdk-lib/aws-iam'
 import { Tags, Token, Validations } from 'aws-cdk-lib/core'
 import { Construct } from 'constructs'
 import { machineNode } from '../../../assets/versions.ts'
@@ -9,6 +9,7 @@ import { userDataFor } from '../../../core/plan/machine-settings.ts'
 import { apiRecord, hasBastion, largestSize } from '../../../spec/aws.ts'
 import { regionIn } from '../../../spec/aws-zones.ts'
 import { inSeatOrder } from '../../../spec/master-groups.ts'
+import { discoveryOf, roleNameOf, stsAudience } from '../../../spec/service-accounts.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
 import { archiveName } from '../artifacts.ts'
 import { architectureOf, bastionType, imageById, type MachineImage, machineTypesOf } from '../defaults.ts'
@@ -21,7 +22,7 @@ import { machineGroup } from './machines.ts'
 import { type ClusterNetwork, type ExistingNetwork, existingNetwork, OwnNetwork } from './network.ts'
 import { autoscalerTags, machineRole, type StorePlace } from './roles.ts'
 import { type Side, securityGroups } from './rules.ts'
-import { serviceAccountRoles } from './service-accounts.ts'
+import { addPermissions } from './statements.ts'
 
 export interface InfrastructureProps {
   declaration: Declaration
@@ -212,4 +213,41 @@ export class Infrastructure extends Construct {
       tags: {},
     })
   }
+}
+
+/**
+ * The thumbprint of S3's root CA. IAM verifies S3 against its own CA list, but without a thumbprint it would fetch one
+ * from the issuer, and a CDK app is deployed before its keys are published.
+ */
+const thumbprint = '9e99a48a9960b14926bb7f3b02e22da2b0ab7280'
+
+const kopsAudience = 'amazonaws.com'
+
+/** Lets IAM trust the cluster's tokens. Returns the roles of service accounts by `NAMESPACE/NAME`. */
+function serviceAccountRoles(scope: Construct, cluster: ClusterSpec): Map<string, IRole> {
+  const roles = new Map<string, IRole>()
+  const discovery = discoveryOf(cluster)
+  if (!discovery) return roles
+  const provider = new CfnOIDCProvider(scope, 'TokenIssuer', {
+    url: discovery.issuer,
+    clientIdList: [stsAudience, kopsAudience],
+    thumbprintList: [thumbprint],
+  })
+  const claims = discovery.issuer.replace('https://', '')
+  for (const account of cluster.spec.aws?.serviceAccounts ?? []) {
+    const { namespace, name } = account
+    const role = new Role(scope, `ServiceAccount:${namespace}:${name}`, {
+      roleName: roleNameOf(cluster, account),
+      description: `Service account ${namespace}/${name} in ${cluster.metadata.name}`,
+      assumedBy: new WebIdentityPrincipal(provider.ref, {
+        StringEquals: {
+          [`${claims}:sub`]: `system:serviceaccount:${namespace}:${name}`,
+          [`${claims}:aud`]: stsAudience,
+        },
+      }),
+    })
+    addPermissions(role, account)
+    roles.set(`${namespace}/${name}`, role)
+  }
+  return roles
 }

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { MachineAssets } from '../../../assets/machine-assets.ts'
-import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, messageOf, tryCall } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import {
   allPids,
@@ -199,11 +199,8 @@ async function groupsOf(
 async function pullPlug(started: ProcessIdentity): Promise<void> {
   const first = (await isRunning(started)) ? await initOf(started.pid) : undefined
   if (first === undefined) return
-  try {
-    process.kill(first, 'SIGKILL')
-  } catch {
-    // It has already exited.
-  }
+  // It may have exited meanwhile.
+  tryCall(() => process.kill(first, 'SIGKILL'))
   await until(async () => !(await isRunning(started)), { timeoutMs: 2_000, everyMs: 5 })
 }
 

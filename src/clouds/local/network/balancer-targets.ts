@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ports } from '../../../base/constants.ts'
+import { tryCall } from '../../../base/errors.ts'
 import { writeDurably } from '../../../base/system/files.ts'
 import { until } from '../../../base/until.ts'
 import { closeSessions } from '../../../kube/balancer/dead-sessions.ts'
@@ -81,10 +82,6 @@ export async function untilIdle(
 
 export async function readSlots(path: string): Promise<SlotTable> {
   const text = await readFile(path, 'utf8').catch(() => '{}')
-  try {
-    return JSON.parse(text) as SlotTable
-  } catch {
-    // Only names are lost. HAProxy still has the addresses, and they are set again.
-    return {}
-  }
+  // If it is damaged, only names are lost. HAProxy still has the addresses, and they are set again.
+  return tryCall((): SlotTable => JSON.parse(text)) ?? {}
 }

@@ -1,5 +1,6 @@
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
+import { tryCall } from '../../../base/errors.ts'
 import { allPids, identityOf, type ProcessIdentity } from '../../../base/exec/process.ts'
 
 /** Finds HAProxy by its chroot. Only root can start a process there, while any user can fake the process name. */
@@ -17,10 +18,6 @@ export async function haproxiesIn(root: string): Promise<ProcessIdentity[]> {
 
 /** Another mount namespace can have the same path, but not the same inode. */
 function placeOf(path: string): string | undefined {
-  try {
-    const { dev, ino } = statSync(path)
-    return `${dev}:${ino}`
-  } catch {
-    return undefined
-  }
+  const found = tryCall(() => statSync(path))
+  return found && `${found.dev}:${found.ino}`
 }

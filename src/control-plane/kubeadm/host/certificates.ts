@@ -1,4 +1,5 @@
 import { X509Certificate } from 'node:crypto'
+import { tryCall } from '../../../base/errors.ts'
 
 /** Each certificate's name in `kubeadm certs renew`, its file under /etc/kubernetes, and its CA. */
 const issued = [
@@ -34,11 +35,7 @@ export interface MasterCertificate {
 /** The first certificate in PEM or in a kubeconfig. */
 export function certificateIn(text = ''): X509Certificate | undefined {
   const inline = /client-certificate-data: *(\S+)/.exec(text)?.[1]
-  try {
-    return new X509Certificate(inline ? Buffer.from(inline, 'base64') : text)
-  } catch {
-    return undefined
-  }
+  return tryCall(() => new X509Certificate(inline ? Buffer.from(inline, 'base64') : text))
 }
 
 /** Pure. @param textOf reads one of `certificateFiles` */

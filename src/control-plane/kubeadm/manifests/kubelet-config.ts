@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parse } from 'yaml'
+import { tryCall } from '../../../base/errors.ts'
 import { isObject } from '../../../base/shape.ts'
 
 /** A KubeletConfiguration. */
@@ -7,12 +8,10 @@ export type KubeletConfig = Record<string, unknown>
 
 /** Reads YAML 1.1, as kubelet does. Undefined if the text is not a YAML mapping. */
 export function parseKubeletConfig(text: string | undefined): KubeletConfig | undefined {
-  try {
-    const parsed: unknown = parse(text ?? '', { version: '1.1', uniqueKeys: false, logLevel: 'error' })
-    return isObject(parsed) ? parsed : undefined
-  } catch {
-    return undefined
-  }
+  const parsed = tryCall((): unknown =>
+    parse(text ?? '', { version: '1.1', uniqueKeys: false, logLevel: 'error' }),
+  )
+  return isObject(parsed) ? parsed : undefined
 }
 
 /** kubeadm writes these for unset fields. */

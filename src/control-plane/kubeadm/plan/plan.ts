@@ -1,22 +1,25 @@
 import type { Problem } from '../../../base/errors.ts'
 import { withCurrentRoles } from '../../../core/healing/roles.ts'
-import type { ConvertStep } from '../../../core/plan/convert.ts'
+import { certificateNames } from '../../../core/plan/api-route.ts'
+import { type ConvertStep, planConversion } from '../../../core/plan/convert.ts'
+import { type HostNode, type HostsCluster, masterManifests, newNode } from '../../../core/plan/host-node.ts'
 import { planUncordonHosts } from '../../../core/plan/revert.ts'
 import { planUpgrade } from '../../../core/plan/upgrade-hosts.ts'
 import { versionProblems } from '../../../core/plan/versions.ts'
 import { withHosts } from '../../../spec/change.ts'
-import { assumeCurrent, masterNames, mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
-import type { ClusterSpec, CurrentHost, Declaration } from '../../../spec/types.ts'
+import { assumeCurrent, hasSpares, masterNames, mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
+import type { ClusterSpec, CurrentHost, Declaration, HostSpec } from '../../../spec/types.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import type { PlanRequest } from '../../control-plane.ts'
 import type { Agents } from '../connect/agents.ts'
 import { type DesiredAgentSettings, desiredAgentSettings } from '../host/agent-settings.ts'
+import type { HostFacts } from '../host/facts.ts'
 import type { Access } from '../observe/access.ts'
+import { endpointName } from '../observe/endpoint-choice.ts'
 import { type HostsObservation, observeHosts } from '../observe/hosts.ts'
 import { preflight } from '../preflight/preflight.ts'
 import { planAgentFiles, planAgentStart, planFencing } from './agents.ts'
 import { withDnsSpread } from './dns.ts'
-import { planHosts } from './hosts.ts'
 import { planSettings } from './settings.ts'
 import { currentSpares, failoverProblems, planSpares } from './spares.ts'
 import { upgradePlan } from './upgrade.ts'
@@ -114,5 +117,73 @@ export async function planKubeadm(
   return {
     steps,
     problems: await preflight(access(cluster), store, declaration, observation, { steps, problems }),
+  }
+}
+
+/**
+ * Plans the steps to reach these masters and nodes. A new cluster is bootstrapped with one master and grows like
+ * any other, so the later steps are planned against the state that the bootstrap will leave. Pure.
+ */
+export function planHosts(
+  { metadata, spec }: ClusterSpec<CurrentHost>,
+  observed: HostsCluster | undefined,
+  facts: ReadonlyMap<string, HostFacts>,
+): ConvertStep[] {
+  const hosts = spec.hosts ?? []
+  const [first] = mastersAmong(hosts)
+  if (!first) return []
+  const present = observed?.nodes.map(({ name }) => name) ?? []
+  const missing = hosts.filter(({ name }) => !present.includes(name))
+  const steps: ConvertStep[] = []
+  const voters = observed?.nodes.filter(({ member }) => member === 'voter').length ?? 0
+  const bare = missing.filter(({ name }) => !facts.get(name)?.hasKubeadm)
+  const add = (
+    action: ConvertStep['action'],
+    some: readonly HostSpec[],
+    reason: string,
+    votersAfter: number,
+  ) => {
+    const names = some.map(({ name }) => name)
+    if (names.length > 0) steps.push({ action, nodes: names, where: names.join(', '), reason, votersAfter })
+  }
+  add(
+    'install-programs',
+    bare,
+    `containerd, kubelet and images for Kubernetes ${spec.kubernetesVersion}`,
+    voters,
+  )
+  const bootstrapper = observed ? [] : [first]
+  add('found-cluster', bootstrapper, 'bootstraps the first master with kubeadm', Math.max(1, voters))
+  const joining = missing.filter((host) => !bootstrapper.includes(host))
+  add('join-hosts', joining, 'join as workers', Math.max(1, voters))
+  const later = observed ?? afterBootstrap(metadata.name, spec, first)
+  const pool = hasSpares(hosts) ? poolAmong(hosts).map(({ name }) => name) : []
+  const nodes = [...later.nodes, ...joining.map((host) => newNode(host))].map(
+    (node): HostNode => (pool.includes(node.name) ? { ...node, isInPool: true } : node),
+  )
+  return [...steps, ...planConversion({ ...later, nodes }, masterNames(hosts), spec.balancer)]
+}
+
+/** The state after `found-cluster`. */
+function afterBootstrap(
+  cluster: string,
+  { api, balancer }: ClusterSpec['spec'],
+  first: HostSpec,
+): HostsCluster {
+  const endpoint = { name: endpointName(cluster), port: api.port }
+  const master: HostNode = {
+    ...newNode(first),
+    member: 'voter',
+    isPrepared: true,
+    manifests: masterManifests,
+    isMarked: true,
+    isTainted: true,
+    canBootstrapEtcd: true,
+    endpointAddress: '127.0.0.1',
+  }
+  const alone = { endpoint, usingOldAddress: ['kubeadm'], nodes: [master] }
+  return {
+    ...alone,
+    nodes: [{ ...master, certificateNames: certificateNames(alone, [first.name], balancer) }],
   }
 }

@@ -1,4 +1,4 @@
-import { error, HoldfastError, messageOf, type Problem } from '../../../base/errors.ts'
+import { error, HoldfastError, messageOf, type Problem, tryCall } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { isLoginError } from '../../../base/exec/ssh-errors.ts'
 import { type HostNode, masterManifests } from '../../../core/plan/host-node.ts'
@@ -84,11 +84,7 @@ export const otherManifests = ({ files }: HostFacts): string[] =>
 
 /** kubelet ignores a file that is not a pod. */
 export function podIn(text: string): StaticPod {
-  try {
-    return parsePod(text)
-  } catch {
-    return {}
-  }
+  return tryCall(() => parsePod(text)) ?? {}
 }
 
 export function deletedMountOf(

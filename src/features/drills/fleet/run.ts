@@ -3,16 +3,16 @@ import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import { asStep, type Progress, type Report, warn } from '../../../base/events.ts'
 import { until, untilClear } from '../../../base/until.ts'
 import { servingOn } from '../../fleet/status.ts'
-import { nowMs, sleep } from '../clock.ts'
+import { nowMs, seconds, sleep } from '../clock.ts'
 import { all } from '../episode.ts'
 import type { MachineFault } from '../faults/fault.ts'
 import { watchCpus } from '../heal.ts'
 import type { Injector } from '../injector.ts'
+import { acknowledged, type WriteRecord } from '../load-generator.ts'
 import { shownUrl, startProbe } from '../probe.ts'
 import { detectProtocol, startAddressClient } from './address-client.ts'
-import { type FleetSituation, whyToEndEarly } from './guard.ts'
 import { type FleetDrillReport, fleetReportOf, type Recorded, type TimedObservation } from './judge.ts'
-import type { FleetObservation, KillPlan } from './plan.ts'
+import { type FleetObservation, gapLimitOf, graceMs, type KillPlan } from './plan.ts'
 import { type FleetTimeline, fleetTimelineOf } from './timeline.ts'
 
 interface FleetDrillContext {
@@ -236,4 +236,42 @@ async function startFleetClients(
       remedy: `Nothing was changed. Check the application, and \`holdfast fleet validate ${fleet}\`.`,
     },
   )
+}
+
+interface FleetSituation {
+  nowMs: number
+  faultMs: number
+  /** Since the fault began. */
+  observations: readonly FleetObservation[]
+  clients: readonly { app: string; records: readonly WriteRecord[] }[]
+  probe: readonly WriteRecord[] | undefined
+}
+
+/** Why the fault must be aborted now, if its impact is worse than planned. Pure. */
+export function whyToEndEarly(plan: KillPlan, now: FleetSituation): string | undefined {
+  const { member, before, bounds } = plan
+  const troubles = ({ hub, members }: FleetObservation): string[] => [
+    ...(hub.fault ? [`the hub ${hub.name} became unhealthy`] : []),
+    ...members.flatMap(({ name, state }) =>
+      state === 'down' && name !== member ? `${name} went down too` : [],
+    ),
+  ]
+  // A problem counts only if two observations in a row show it, because a response may just be late.
+  const [last = [], previous = []] = now.observations.slice(-2).map(troubles)
+  const trouble = last.find((one) => previous.includes(one) && !troubles(before).includes(one))
+  if (trouble) return trouble
+  const outage = (what: string, records: readonly WriteRecord[], plannedMs: number): string[] => {
+    const forMs = now.nowMs - Math.max(now.faultMs, records.findLast(acknowledged)?.endedMs ?? 0)
+    return forMs > plannedMs + graceMs ? [`${what} did not respond for ${seconds(forMs)}`] : []
+  }
+  // The probe may point at any application.
+  const ofProbeMs = Math.max(
+    bounds.probeGapMs ?? 0,
+    bounds.longestGapMs,
+    ...before.apps.map(({ name }) => gapLimitOf(plan, name)),
+  )
+  return [
+    ...now.clients.flatMap(({ app, records }) => outage(app, records, gapLimitOf(plan, app))),
+    ...(now.probe ? outage('the probe', now.probe, ofProbeMs) : []),
+  ][0]
 }

@@ -1,14 +1,24 @@
 import { mkdir } from 'node:fs/promises'
+import { type AddressInfo, createServer } from 'node:net'
 import { hostname } from 'node:os'
 import { basename, extname, join } from 'node:path'
+import { etcdRecipe, kubernetesRecipe } from '../../../assets/catalog.ts'
+import { obtain, type Recipe } from '../../../assets/recipe.ts'
+import { assetContext } from '../../../assets/resolve.ts'
+import { componentVersions } from '../../../assets/versions.ts'
+import { kubernetes } from '../../../base/constants.ts'
 import { sha256Of } from '../../../base/digest.ts'
 import { asStep, warn } from '../../../base/events.ts'
+import { localHost } from '../../../base/exec/local.ts'
+import { runProcess } from '../../../base/exec/run.ts'
+import { once } from '../../../base/once.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
 import type { KeyValues } from '../../../kube/etcd/key-values.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import type { Snapshot } from '../snapshot.ts'
 import type { Master } from './choose-master.ts'
+import type { Ports } from './flags.ts'
 import {
   apiOf,
   closeBroken,
@@ -20,6 +30,7 @@ import {
   readServed,
   recordServed,
   renewLeases,
+  runs,
   type Served,
   servers,
   startProcess,
@@ -29,7 +40,6 @@ import { onMaster } from './master.ts'
 import { withPrefix } from './read-etcd.ts'
 import type { ScratchHost } from './scratch-host.ts'
 import { serve } from './serve.ts'
-import { onWorkstation } from './workstation.ts'
 
 /** A snapshot, served read-only by a scratch etcd and apiserver. */
 export interface OpenSnapshot extends Pick<Snapshot, 'recreated'> {
@@ -128,4 +138,45 @@ async function openAnew(
     await scratch.timer?.expire().catch(() => {})
     throw error
   }
+}
+
+import events from 'node:events'
+
+const restoreTimeoutMs = 10 * 60_000
+
+/** Runs the servers from Holdfast's assets, as the current user. Requires Linux. */
+function onWorkstation({ home, report, stop }: Operation, folder: string): ScratchHost {
+  const context = once(() => assetContext({ cache: home.cache, report, stop }))
+  const programIn = async (recipe: Recipe, name: string): Promise<string> =>
+    join((await obtain(recipe, await context())).dir, name)
+  // The newest etcd can restore snapshots from older versions.
+  const etcd = etcdRecipe(componentVersions(kubernetes.defaultVersion))
+  return {
+    master: undefined,
+    host: localHost(),
+    folder,
+    async restore(file) {
+      const words = ['snapshot', 'restore', file, `--data-dir=${join(folder, 'etcd')}`]
+      const options = { timeoutMs: restoreTimeoutMs, stop, env: {} }
+      const { exitCode, stderr } = await runProcess(await programIn(etcd, 'etcdutl'), words, options)
+      return exitCode === 0 ? undefined : stderr
+    },
+    freePorts,
+    kubernetesVersions: async () => kubernetes.supportedVersions,
+    startEtcd: async (flags) => startProcess(folder, 'etcd', [await programIn(etcd, 'etcd'), ...flags]),
+    async startApiserver(flags, version) {
+      const program = await programIn(kubernetesRecipe(componentVersions(version)), 'kube-apiserver')
+      await startProcess(folder, 'apiserver', [program, ...flags])
+    },
+    runs: (server) => runs(folder, server),
+    forward: async (ports) => ({ ...ports, close() {} }),
+  }
+}
+
+export async function freePorts(): Promise<Ports> {
+  const servers = [createServer(), createServer()].map((server) => server.listen(0, '127.0.0.1'))
+  await Promise.all(servers.map((server) => events.once(server, 'listening')))
+  const [etcdPort = 0, apiPort = 0] = servers.map((server) => (server.address() as AddressInfo).port)
+  await Promise.all(servers.map((server) => events.once(server.close(), 'close')))
+  return { etcdPort, apiPort }
 }

@@ -1,19 +1,30 @@
+import { stoppedFolder } from '../../../base/constants.ts'
 import { silent } from '../../../base/events.ts'
-import type { Inventory } from '../../../core/inventory.ts'
+import type { Cloud } from '../../../clouds/cloud.ts'
+import { certificatesOn } from '../../../control-plane/certificate-files.ts'
+import type { Inventory, Machine } from '../../../core/inventory.ts'
+import { isComponent } from '../../../core/quorum/components.ts'
+import { backupsOf } from '../../../operations/backups/store.ts'
+import { listMachines } from '../../../operations/cluster/lists.ts'
+import { planCluster } from '../../../operations/cluster/plan.ts'
+import { listEvents } from '../../../operations/events/events.ts'
 import { type Cluster, type Operation, openCluster } from '../../../operations/operation.ts'
+import { ignoreUnreadable } from '../../../state/backups/backup.ts'
+import { certificateInfo } from '../../../state/pki/certificates.ts'
+import { readGenesis } from '../../../state/store/etcd-records.ts'
+import { describeWaiting, stoppedOnPurpose } from '../../../state/store/heartbeats.ts'
 import type { DrillContext } from '../../drills/drill.ts'
 import { declaredHealing } from '../../drills/hosts-healing.ts'
 import type { Observation } from '../../drills/observation.ts'
 import { drillOffers } from '../../drills/operations/list.ts'
 import { type Sample, sampleOf, timelineEventsOf } from '../../drills/timeline.ts'
 import { headlineOf, notCreated } from '../status/headline.ts'
-import { machinesOf } from '../status/machines.ts'
+import { type MachineDetails, machinesOf } from '../status/machines.ts'
 import { masterOffers } from '../status/offers.ts'
 import type { ClusterStatus, Headline, Offer, Summary, TimelineEntry } from '../status/status.ts'
 import { cachingStore } from './caching-store.ts'
 import { continuousObserver } from './observe.ts'
 import { type Poll, poll } from './poll.ts'
-import { firstToExpire, lastBackup, machineDetails, pendingSteps, recordedEntries } from './sources.ts'
 
 export interface ClusterWatch {
   summary(): Summary
@@ -185,4 +196,74 @@ function clusterOffers(
       }),
     ),
   ]
+}
+
+/** The web UI's slow-changing data sources. None of them needs the Kubernetes API, or changes a machine. */
+
+type Fact<Name extends 'backup' | 'certificates' | 'pending'> = Exclude<
+  ClusterStatus[Name]['value'],
+  undefined
+>
+
+async function machineDetails(
+  operation: Operation,
+  cluster: Cluster,
+): Promise<Record<string, MachineDetails>> {
+  const { cloud } = cluster
+  const entries = (await listMachines(operation, cluster)).map(async (machine) => {
+    const { id, heartbeat, repair, differences = [] } = machine
+    const stopped = heartbeat ? stoppedOnPurpose(heartbeat) : await marksOn(cloud, machine)
+    const notes = [describeWaiting(heartbeat, Date.now()), repair].filter((note) => note !== undefined)
+    return [id, { stopped, notes, differences }] as const
+  })
+  return Object.fromEntries(await Promise.all(entries))
+}
+
+/** Existing hosts have no heartbeats. */
+async function marksOn(cloud: Cloud, { id, state }: Machine): Promise<string[]> {
+  if (state !== 'running') return []
+  const list = async (): Promise<string> =>
+    (await (await cloud.host(id)).run(['ls', stoppedFolder], { timeoutMs: 5_000 })).stdout
+  return (await list().catch(() => '')).split('\n').filter(isComponent)
+}
+
+async function lastBackup(operation: Operation, cluster: Cluster): Promise<Fact<'backup'>> {
+  // An earlier cluster may have had the same name.
+  const uuid = (await readGenesis(operation.store, cluster.name, 'main'))?.uuid
+  const all = await (await backupsOf(operation, cluster)).list(
+    cluster.name,
+    ignoreUnreadable,
+    uuid ? { uuid } : undefined,
+  )
+  const last = all.find((backup) => backup.etcd === 'main' && backup.uuid === (uuid ?? backup.uuid))
+  return last ? { id: last.id, takenMs: Date.parse(last.takenAt), copiedTo: last.copiedTo } : null
+}
+
+/** The CA and the leaf certificate that expire first. Unreachable masters are skipped. */
+async function firstToExpire(cluster: Cluster): Promise<Fact<'certificates'>> {
+  const { cloud } = cluster
+  const masters = (await cloud.observe(cluster.name)).machines.filter(({ role }) => role === 'master')
+  const files = await Promise.all(masters.map(({ id }) => certificatesOn(cloud, id).catch(() => [])))
+  const all = files.flat().flatMap(({ machine, certificates: [first] }) => {
+    if (!first) return []
+    const { commonName: name, isCa, notAfter } = certificateInfo(first)
+    return [{ name, machine, isCa, expiresMs: notAfter.getTime() }]
+  })
+  if (all.length === 0) throw new Error('cannot read certificates from any master')
+  all.sort((one, other) => one.expiresMs - other.expiresMs)
+  return [false, true].flatMap((isCa) => all.find((one) => one.isCa === isCa) ?? [])
+}
+
+async function pendingSteps(operation: Operation, cluster: string): Promise<Fact<'pending'>> {
+  const { steps } = await planCluster(operation, cluster, { errorsOnly: true, stepsOnly: true })
+  return steps.map(({ where, reason }) => `${where}: ${reason}`)
+}
+
+async function recordedEntries(operation: Operation, cluster: string): Promise<TimelineEntry[]> {
+  return (await listEvents(operation, cluster)).map(({ at, source, machine, message, severity }) => ({
+    atMs: Date.parse(at),
+    by: source === 'agent' ? (machine ?? source) : source,
+    text: message,
+    isWarning: severity === 'warning',
+  }))
 }

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext, type SecureContext } from 'node:tls'
 import { gate } from '../../../../agent/actions/gate.ts'
 import { runInTransientUnit } from '../../../../agent/duties/keep-backups.ts'
@@ -8,7 +9,7 @@ import { reportWaiting } from '../../../../agent/program.ts'
 import { ports } from '../../../../base/constants.ts'
 import { localHost } from '../../../../base/exec/local.ts'
 import type { OwnStep } from '../../../../core/healing/own.ts'
-import type { EtcdMember } from '../../../../kube/etcd/client.ts'
+import { type EtcdClient, type EtcdMember, etcdClient } from '../../../../kube/etcd/client.ts'
 import { killPeerConnections } from '../../../../kube/etcd/members.ts'
 import { readLogOwner } from '../../../../kube/etcd/wal.ts'
 import { demoteNode } from '../../../../kube/kubeadm/nodes.ts'
@@ -21,7 +22,7 @@ import { keptManifests, ownManifests, readSpareManifests } from '../master/stati
 import type { HealingHost } from './healing-host.ts'
 import { portHolder, testLink } from './links.ts'
 import { ownReporter, testDisk } from './own-report.ts'
-import { prober } from './probes.ts'
+import type { Probe } from './pool.ts'
 
 const etcdPorts = [ports.etcd.main.client, ports.etcd.main.peer]
 
@@ -86,4 +87,52 @@ async function takeStep(self: string, step: OwnStep, members: readonly EtcdMembe
     await runInTransientUnit(step, { node: self })
     recordEvent('ApiserverReady', 'this spare is now a master')
   }
+}
+
+const timeoutMs = 3_000
+const unreachableTimeoutMs = 200
+
+type Connected = PoolAddress & { client: EtcdClient }
+
+/** @returns a function that queries etcd on every master and spare for its status and member list */
+function prober(self: string, addresses: readonly PoolAddress[]): () => Promise<Probe[]> {
+  let clients = { cert: '', all: [] as Connected[] }
+  const unreachable = new Set<string>()
+
+  /** Recreates the clients after a certificate renewal. */
+  async function connect(): Promise<Connected[]> {
+    const tls = await readEtcdClientPki()
+    if (tls.cert === clients.cert) return clients.all
+    for (const { client } of clients.all) client.close()
+    const secureContext = createSecureContext(tls)
+    const open = ({ address }: PoolAddress): EtcdClient =>
+      etcdClient({
+        ...tls,
+        secureContext,
+        endpoints: [`https://${address}:${ports.etcd.main.client}`],
+        timeoutMs,
+      })
+    clients = { cert: tls.cert, all: addresses.map((host) => ({ ...host, client: open(host) })) }
+    return clients.all
+  }
+
+  /** A host that is down would delay every tick by seconds. If it responds late, the next tick waits for it again. */
+  function probeUnlessSilent(host: Connected): Promise<Probe> {
+    const probing = probe(host).then((found) => {
+      if (found.status || host.name === self) unreachable.delete(host.name)
+      else unreachable.add(host.name)
+      return found
+    })
+    return unreachable.has(host.name) ? Promise.race([probing, sleep(unreachableTimeoutMs, host)]) : probing
+  }
+
+  return async () => Promise.all((await connect()).map(probeUnlessSilent))
+}
+
+async function probe(host: Connected): Promise<Probe> {
+  const [status, list] = await Promise.all([
+    host.client.status().catch(() => undefined),
+    host.client.memberList().catch(() => undefined),
+  ])
+  return { ...host, status, members: status && list?.members }
 }

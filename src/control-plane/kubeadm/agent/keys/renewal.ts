@@ -2,7 +2,7 @@ import { createPrivateKey, type X509Certificate } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { writeDurably } from '../../../../agent/files.ts'
-import { HoldfastError, messageOf } from '../../../../base/errors.ts'
+import { HoldfastError, messageOf, tryCall } from '../../../../base/errors.ts'
 import {
   type DatedCertificate,
   obstaclesTo,
@@ -47,11 +47,8 @@ const validityOf = ({ validFromDate, validToDate }: X509Certificate): Validity =
 
 /** A crash can come between writing a key and its certificate. */
 function matchesKey({ file, certificate }: MasterCertificate): boolean {
-  try {
-    return keyOf(file) === file || certificate.checkPrivateKey(createPrivateKey(read(keyOf(file))))
-  } catch {
-    return false
-  }
+  const matches = (): boolean => certificate.checkPrivateKey(createPrivateKey(read(keyOf(file))))
+  return keyOf(file) === file || tryCall(matches) === true
 }
 
 /** A certificate is due with under 30% of its lifetime left, but at least 30 days. */

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../../agent/command.ts'
 import { writeDurably } from '../../../../agent/files.ts'
 import { ports } from '../../../../base/constants.ts'
-import { isErrno } from '../../../../base/errors.ts'
+import { isErrno, tryCall } from '../../../../base/errors.ts'
 import { makeFolder } from '../../../../base/system/files.ts'
 import { isStartedByRoot, type ProcessOrigin } from '../../../../base/system/process-owner.ts'
 import { until } from '../../../../base/until.ts'
@@ -93,11 +93,8 @@ export const signal = (component: Component, name: 'SIGTERM' | 'SIGKILL'): void 
   signalProcess(processOf(component), name)
 
 export function signalProcess(pid: number | undefined, name: 'SIGTERM' | 'SIGKILL'): void {
-  try {
-    if (pid !== undefined) process.kill(pid, name)
-  } catch {
-    // It has just exited.
-  }
+  // It may have just exited.
+  if (pid !== undefined) tryCall(() => process.kill(pid, name))
 }
 
 export const isListening = async (port: number): Promise<boolean> =>
