@@ -193,7 +193,7 @@ export const maintenanceActions = {
     trigger:
       'They differ from what the cluster needs. After a new pod CIDR, this restarts pods in the old one',
     limit: 'None',
-    undo: 'They follow the cluster',
+    undo: 'They follow the cluster. The local redirect is off while the apiserver has `--bind-address`',
   },
   'keep-objects': {
     does: 'reconcile add-ons, volumes, tokens and taints',

@@ -2,6 +2,7 @@ import { Agent } from 'node:https'
 import { isIP } from 'node:net'
 import type { SecureContext } from 'node:tls'
 import { messageOf } from '../../base/errors.ts'
+import { parseJson } from '../../base/format.ts'
 import { ConnectionError, readText, sendRequest } from '../../base/system/http.ts'
 import { EtcdError, etcdErrorKind } from './errors.ts'
 
@@ -129,12 +130,8 @@ export function openGateway(connection: EtcdConnection): Gateway {
 const isRead = (path: string): boolean => /\/(list|range|status|hashkv)$/.test(path)
 
 function parse(text: string, endpoint: string): object {
-  try {
-    const value: unknown = JSON.parse(text)
-    if (typeof value === 'object' && value !== null) return value
-  } catch {
-    // Reported below, with the response body.
-  }
+  const value = parseJson(text)
+  if (typeof value === 'object' && value !== null) return value
   throw new EtcdError('other', 2, endpoint, `the response is not JSON: ${text.slice(0, 200)}`)
 }
 

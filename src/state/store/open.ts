@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../base/errors.ts'
+import { HoldfastError, tryCall } from '../../base/errors.ts'
 import type { StateStore } from './store.ts'
 
 /**
@@ -7,12 +7,8 @@ import type { StateStore } from './store.ts'
  * @throws HoldfastError `store-url-invalid`.
  */
 export async function openStore(url: string): Promise<StateStore> {
-  let parsed: URL
-  try {
-    parsed = new URL(url)
-  } catch {
-    throw badUrl(url, 'it is not a URL')
-  }
+  const parsed = tryCall(() => new URL(url))
+  if (!parsed) throw badUrl(url, 'it is not a URL')
   if (parsed.protocol === 's3:') return openBucket(url, parsed)
   if (parsed.protocol !== 'file:') throw badUrl(url, `"${parsed.protocol}" is not supported`)
   if (parsed.host !== '') throw badUrl(url, `it has a host ("${parsed.host}"), so a "/" is missing`)

@@ -20,7 +20,7 @@ import {
 } from '../../../kube/kubeadm/static-pod.ts'
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { externalEtcdIn, memberMarks } from '../host/external-etcd.ts'
-import { manifestPlaces, manifestsIn } from '../host/paths.ts'
+import { manifestPlaces, manifestsIn, statusFile, strayReason } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 
 /** The usual API and etcd clients, tunneled through SSH. Their keys come from the masters and stay in memory. */
@@ -92,11 +92,14 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
     const found = await readFiles(host, [
       ...Object.values(files),
       ...memberMarks,
+      statusFile,
       ...manifestPlaces('etcd'),
       ...manifestPlaces('kube-apiserver'),
     ])
     const manifests = manifestsIn(found)
     if (!manifests['kube-apiserver']) throw new Error('it has no apiserver')
+    // Commands connect on loopback, which stays open.
+    if (found.get(statusFile)?.includes(`port, because ${strayReason}`)) throw new Error(strayReason)
     const external = externalEtcdIn(manifests, (path) => found.has(path))
     const paths = { ...files, ...external?.files }
     const texts = external ? await readFiles(host, Object.values(paths)) : found

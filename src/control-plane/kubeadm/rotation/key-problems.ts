@@ -1,6 +1,6 @@
 import type { X509Certificate } from 'node:crypto'
 import type { RotatedKeys } from '../../../base/constants.ts'
-import { error, type Problem, warning } from '../../../base/errors.ts'
+import { error, type Problem, tryCall, warning } from '../../../base/errors.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import {
@@ -169,11 +169,8 @@ function tokenKeyRefusals({ texts }: RotationHost): Refusal[] {
   ]
   if (countBlocks(publicPem) > 1)
     return [[`${tokenKeyFiles.public} contains multiple keys`, 'Remove all but the current signing key.']]
-  try {
-    if (publicPemOf(privatePem) === publicPemOf(publicPem)) return []
-  } catch {
-    // One of them is missing or corrupt.
-  }
+  // One of them may be missing or corrupt.
+  if (tryCall(() => publicPemOf(privatePem) === publicPemOf(publicPem))) return []
   return [
     [`${tokenKeyFiles.private} does not match ${tokenKeyFiles.public}`, 'Copy both from another master.'],
   ]

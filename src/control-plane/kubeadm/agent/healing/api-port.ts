@@ -3,7 +3,7 @@ import { gate } from '../../../../agent/actions/gate.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
 import { keptTable } from '../../../../agent/node/drift.ts'
 import { apiPortIn, hostIn, type Manifests, ownApiserverUrl } from '../../../../kube/kubeadm/static-pod.ts'
-import { memberFile, strayTable } from '../../host/paths.ts'
+import { memberFile, strayReason, strayTable } from '../../host/paths.ts'
 import { keptManifests, manifestPath, processOf } from '../master/static-pods.ts'
 
 const open = `table ${strayTable}\ndelete table ${strayTable}\n`
@@ -40,8 +40,7 @@ export function apiPortKeeper(isStray: () => Promise<boolean>): () => Promise<vo
     existsSync(manifestPath('kube-apiserver')) ||
     (isClosed !== false && processOf('kube-apiserver') !== undefined)
   return async () => {
-    const reason =
-      hasApiserver() && (await isStray()) ? "its etcd is not one of this cluster's voters" : undefined
+    const reason = hasApiserver() && (await isStray()) ? strayReason : undefined
     if (!(await gate.permits('close-api-port', reason))) {
       // A host without nft has nothing to open.
       if (isClosed !== false)

@@ -6,16 +6,14 @@ import { sha256Of } from '../../../../base/digest.ts'
 import { readText, sendRequest } from '../../../../base/system/http.ts'
 import {
   apiPortIn,
-  hostIn,
   type Manifests,
   mainContainer,
-  ownApiserverUrl,
   type Probe,
   parsePod,
 } from '../../../../kube/kubeadm/static-pod.ts'
 import { balancerConfig } from '../../host/paths.ts'
 import { isVoter } from './etcd.ts'
-import { ownManifests, processOf, signalProcess } from './static-pods.ts'
+import { hasBindAddress, ownManifests, processOf, signalProcess } from './static-pods.ts'
 
 /*
  * kubelet probes the apiserver at the master's own address. That routes to the load balancer, so a healthy apiserver
@@ -72,9 +70,9 @@ export function livenessKeeper(): () => Promise<void> {
 
   return async () => {
     await gate.attempt('restart-apiserver', await findRemedy())
-    if (existsSync(balancerConfig) && hostIn(ownApiserverUrl(ownManifests())) !== '127.0.0.1')
+    if (existsSync(balancerConfig) && hasBindAddress())
       throw new Error(
-        "it has --bind-address, so this host's load balancer cannot use it, and nothing restarts it if it hangs. Remove the flag",
+        'it has --bind-address, so this host cannot fail over to other apiservers. Remove the flag',
       )
   }
 }

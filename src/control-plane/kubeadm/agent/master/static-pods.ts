@@ -10,7 +10,13 @@ import { makeFolder } from '../../../../base/system/files.ts'
 import { isStartedByRoot, type ProcessOrigin } from '../../../../base/system/process-owner.ts'
 import { until } from '../../../../base/until.ts'
 import { masterManifests } from '../../../../core/plan/host-node.ts'
-import { apiPortIn, type Component, type Manifests } from '../../../../kube/kubeadm/static-pod.ts'
+import {
+  apiPortIn,
+  type Component,
+  hostIn,
+  type Manifests,
+  ownApiserverUrl,
+} from '../../../../kube/kubeadm/static-pod.ts'
 import { manifestPlaces, manifestsFolder, manifestsIn, spareManifests } from '../../host/paths.ts'
 
 export const manifestPath = (component: string, folder = manifestsFolder): string =>
@@ -153,3 +159,5 @@ export async function killPods(components: readonly Component[], quietMs = 0): P
   if (!(await until(haveEnded, { timeoutMs: 60_000, everyMs })))
     throw new Error(`${components.join(' or ')} did not stop`)
 }
+
+export const hasBindAddress = (): boolean => hostIn(ownApiserverUrl(ownManifests())) !== '127.0.0.1'

@@ -5,6 +5,7 @@ import { agentFiles } from '../../../../agent/tasks/protocol.ts'
 import { closeDeadSessionsAt } from '../../../../kube/balancer/dead-sessions.ts'
 import { queryHaproxy, setServer, slotStates } from '../../../../kube/balancer/haproxy-admin.ts'
 import { balancerConfig, balancerUnit, redirect } from '../../host/paths.ts'
+import { hasBindAddress } from '../master/static-pods.ts'
 
 /** The admin socket of this host's load balancer. */
 async function adminSocket(): Promise<string> {
@@ -41,7 +42,10 @@ sh ${redirect.script} && echo restored`
 export async function keepRedirect(): Promise<void> {
   if (!existsSync(redirect.script)) return
   const rules = await command('nft', [`list table ip ${redirect.table}`]).catch(() => '')
-  if (!rules.includes('redirect') && (await command('sh', ['-c', restoreScript])))
+  // Such an apiserver calls itself on this host's address. Redirected to another one, it would never become ready.
+  if (hasBindAddress()) {
+    if (rules.includes('redirect')) await command('nft', [`flush chain ip ${redirect.table} from-here`])
+  } else if (!rules.includes('redirect') && (await command('sh', ['-c', restoreScript])))
     print('restored the redirect to the load balancer')
 }
 
