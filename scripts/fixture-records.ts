@@ -148,9 +148,44 @@ const of64de1afc: Samples = {
   ],
 }
 
+const clusterId = '5f3c9a1be07d2c44'
+
+const ofC1305f74: Samples = {
+  ...of64de1afc,
+  'report-with-links': [
+    'hostReportFormat',
+    {
+      ...{ isStandingBy: true, fingerprint: '9d1e', keys: '77ab', kubernetesVersion: '1.37.3', zone: 'one' },
+      ...{ reaches: ['host-a'], isListening: true, doubt: 'no answer' },
+      links: { 'host-a': 'open', 'host-b': 'refused', 'host-c': 'silent' },
+    },
+  ],
+  'healing-with-swap': [
+    'healingRecordFormat',
+    {
+      ...{ generation: 2, attempts: 1, removed: ['host-c'], clusterId, wasSpread: true, raftIndex: 48213 },
+      ...{ swap: ['8e9e05c52164694d'], failures: { 'host-d': 1 } },
+    },
+  ],
+  recovery: ['recoveryRecordFormat', { clusterId }],
+  'member-with-cluster': [
+    'memberMemoryFormat',
+    { clusterId, generation: 2, isSpare: true, mountPoint: '/var/lib/etcd', formerId: '1c7e40d9a3b5f682' },
+  ],
+  'power-record-confirmed': [
+    'powerRecordFormat',
+    { writer: 'host-a', hosts: {}, confirmed: { 'host-c': 'made-up' } },
+  ],
+  installed: [
+    'installedFormat',
+    { manifests: [{ apiVersion: 'v1', kind: 'ServiceAccount', metadata: { name: 'kube-proxy' } }] },
+  ],
+}
+
 export const sampleRecords: Partial<Record<OldCommit, Samples>> = {
   '8892570d': of8892570d,
   '64de1afc': of64de1afc,
+  c1305f74: ofC1305f74,
 }
 
 const application = `apiVersion: v1

@@ -11,6 +11,7 @@ export const oldReleases = {
   dd27bbd: '1.37.3',
   '8892570d': '1.37.3',
   '64de1afc': '1.37.3',
+  c1305f74: '1.37.3',
 } as const
 
 export type OldCommit = keyof typeof oldReleases

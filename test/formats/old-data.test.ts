@@ -158,7 +158,7 @@ describe.each(commits)('what %s stored', (commit) => {
   })
 })
 
-describe.each(['dd27bbd', '8892570d', '64de1afc'] as const)(
+describe.each(['dd27bbd', '8892570d', '64de1afc', 'c1305f74'] as const)(
   'what a016404 lacked, and %s stored',
   (commit) => {
     beforeEach(openCopy(commit))
@@ -202,17 +202,20 @@ describe.each(['dd27bbd', '8892570d', '64de1afc'] as const)(
   },
 )
 
-describe.each(['8892570d', '64de1afc'] as const)('what dd27bbd lacked, and %s stored', (commit) => {
-  beforeEach(openCopy(commit))
+describe.each(['8892570d', '64de1afc', 'c1305f74'] as const)(
+  'what dd27bbd lacked, and %s stored',
+  (commit) => {
+    beforeEach(openCopy(commit))
 
-  test.each<[string, Format<object>]>([
-    ['events/', eventsFormat],
-    ['settings/groups/', settingsRecordFormat],
-    ['settings/kube-proxy.json', kubeProxyFormat],
-  ])('%s keeps every field', async (prefix, format) => {
-    const records = await store.entries(keys.cluster(cluster) + prefix)
+    test.each<[string, Format<object>]>([
+      ['events/', eventsFormat],
+      ['settings/groups/', settingsRecordFormat],
+      ['settings/kube-proxy.json', kubeProxyFormat],
+    ])('%s keeps every field', async (prefix, format) => {
+      const records = await store.entries(keys.cluster(cluster) + prefix)
 
-    expect(records).not.toEqual([])
-    for (const { value } of records) expectWhole(format, value)
-  })
-})
+      expect(records).not.toEqual([])
+      for (const { value } of records) expectWhole(format, value)
+    })
+  },
+)
