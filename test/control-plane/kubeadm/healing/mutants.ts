@@ -163,7 +163,7 @@ export const mutants: Record<string, Mutant> = {
     /spares/,
   ),
   "a replacement's disk is tested": without(
-    agent('self-test'),
+    agent('healing'),
     'isStandingBy ? diskProblem(isNeeded) : undefined',
     'undefined',
     'dies turns-read-only',
