@@ -10,14 +10,17 @@ import { eventually } from './wait.ts'
 
 export const afterMs = 30_000
 
-/** etcd has a mount of its own. With /root/revert, the host boots from the snapshot of its disk. */
+/**
+ * etcd has a mount of its own. With /root/revert, the host boots from the snapshot of its disk, and with /root/no-disk,
+ * without that mount.
+ */
 const atBoot = `
 if [ -e /root/revert ]; then
   rm -rf /etc/kubernetes /srv/etcd /var/lib/holdfast/member.json /root/revert
   tar --extract --directory=/ --file=/root/snapshot.tar
 fi
 mkdir -p -m 700 /srv/etcd /var/lib/etcd
-mount --bind /srv/etcd /var/lib/etcd`
+[ -e /root/no-disk ] || mount --bind /srv/etcd /var/lib/etcd`
 
 /** Passes each connection to the next host that accepts one, as a client with a list of servers would. */
 function startFailover(hosts: readonly TestHost[]) {
@@ -51,13 +54,14 @@ function startFailover(hosts: readonly TestHost[]) {
 }
 
 /** The cluster `farm`: three masters and a spare in the zones r, s, t and r, which heal after 30 s. */
-export function healingBed() {
+export function healingBed(fields = {}) {
   const bed = hostBed('abcd')
   let failover: ReturnType<typeof startFailover> | undefined
   const farm = {
     bed,
     /** Reaches the API through any host. */
     client: undefined as Target,
+    spec: {},
     /** Waits until exactly three hosts are working masters, and the fourth is a ready spare. */
     untilWhole: (timeoutMs = 300_000): Promise<{ masters: TestHost[]; spare: TestHost }> =>
       eventually(
@@ -96,8 +100,8 @@ export function healingBed() {
       ...ssh,
     }))
     const repair = { after: `${afterMs / 1000}s`, boot: '30s' }
-    const spec = { hosts, addons: { storage: false, metricsServer: false }, repair }
-    const file = await bed.declare(spec)
+    farm.spec = { hosts, addons: { storage: false, metricsServer: false }, repair, ...fields }
+    const file = await bed.declare(farm.spec)
     await bed.run(['create', '-f', file, '--accept-new-host-keys'])
     await bed.run(['update', 'cluster', 'farm', '--yes'])
     failover = startFailover(bed.hosts)
