@@ -33,6 +33,7 @@ export const endRenewal = (): Promise<void> => rm(renewMark, { force: true })
 
 /** Certificates are replaced when less than this is left. */
 const renewBeforeMs = 90 * 24 * 3600 * 1000
+const renewalDueMs = ({ toMs }: Validity): number => toMs - renewBeforeMs
 
 /**
  * Deletes files that would make kubeadm fail, or that it would keep although they are invalid. kubeadm writes a key
@@ -104,7 +105,7 @@ export const datedFiles = async (root: string): Promise<DatedCertificate[]> =>
   (await readIssued(root)).flatMap(({ files: [name = ''], exists, certPem, keyPem, authorityPem }) => {
     if (!authorityPem || (!exists && name === 'super-admin.conf')) return []
     const isIntact = isUsable(certPem, keyPem, authorityPem, ignoringDates)
-    return dated(name, isIntact ? certPem : undefined, authorityPem, ({ toMs }) => toMs - renewBeforeMs)
+    return dated(name, isIntact ? certPem : undefined, authorityPem, renewalDueMs)
   })
 
 function validityOf(pem: string): Validity {
@@ -141,7 +142,7 @@ export function isUsable(
   now = Date.now(),
 ): boolean {
   if (!certPem || !keyPem || !authorityPem || !verifyPair(certPem, keyPem)) return false
-  const certificate = dated('', certPem, authorityPem, ({ toMs }) => toMs - renewBeforeMs)
+  const certificate = dated('', certPem, authorityPem, renewalDueMs)
   return isIssuedBy(certPem, authorityPem) && !isDue(certificate, now)
 }
 

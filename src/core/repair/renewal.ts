@@ -32,7 +32,7 @@ export function whyNotRenewable({ ca }: Pick<DatedCertificate, 'ca'>, nowMs: num
   return nowMs > ca.toMs ? `${ca.name} has expired. Check the clock, or rotate the CA` : undefined
 }
 
-function problemOf({ isBroken, fromMs, toMs }: DatedCertificate, nowMs: number): string | undefined {
+export function problemOf({ isBroken, fromMs, toMs }: DatedCertificate, nowMs: number): string | undefined {
   if (isBroken) return 'is damaged'
   if (nowMs < fromMs) return 'is not valid yet'
   return nowMs > toMs ? 'has expired' : undefined

@@ -73,7 +73,7 @@ test.each([
   expect(await withEtcdctl(source, 'etcdctl get acknowledged --print-value-only')).toBe(`${title}\n`)
 })
 
-test('`recover` leaves out disks that are not mounted only if it is told that they are gone', {
+test('`recover` skips unmounted disks only with --gone', {
   timeout,
 }, async () => {
   const site = { home: bed.home, ...(await farm.untilWhole()) }

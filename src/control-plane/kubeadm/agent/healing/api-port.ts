@@ -28,7 +28,7 @@ function renderClosed(manifests: Manifests, hasSocketMatch: boolean): string {
 
 /**
  * Keeps clients from an apiserver whose etcd is not a voter. A kubelet that listed its pods there would stop them all.
- * Whoever started it may need it, so it keeps running.
+ * The apiserver keeps running, because an administrator may need it.
  * @returns one round, which throws while the port is closed
  */
 export function apiPortKeeper(isStray: () => Promise<boolean>): () => Promise<void> {

@@ -6,6 +6,7 @@ import { HoldfastError, messageOf, tryCall } from '../../../../base/errors.ts'
 import {
   type DatedCertificate,
   obstaclesTo,
+  problemOf,
   type Validity,
   whyNotRenewable,
 } from '../../../../core/repair/renewal.ts'
@@ -148,10 +149,7 @@ async function restartUsers(
 export async function renewCertificates(request?: { names?: readonly string[] } | null): Promise<void> {
   const [nowMs, working] = [Date.now(), await workingComponents()]
   const wanted = ownCertificates().filter(({ name }) => request?.names?.includes(name) ?? true)
-  const valid = wanted.filter((one) => {
-    const { fromMs, toMs, isBroken } = dated(one)
-    return fromMs <= nowMs && nowMs <= toMs && !isBroken
-  })
+  const valid = wanted.filter((one) => !problemOf(dated(one), nowMs))
   const obstacle = obstaclesTo(wanted.map(dated), nowMs)
   const { renewed, failures } = await reissueCertificates(
     wanted.filter((one) => !whyNotRenewable(dated(one), nowMs)),

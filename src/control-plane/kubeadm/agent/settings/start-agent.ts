@@ -1,5 +1,6 @@
 import { command } from '../../../../agent/command.ts'
 import { writeDurably } from '../../../../agent/files.ts'
+import { succeeds } from '../../../../base/errors.ts'
 import { agentUnit, settingsFile, workloadsUnit } from '../../host/paths.ts'
 
 /**
@@ -9,10 +10,7 @@ import { agentUnit, settingsFile, workloadsUnit } from '../../host/paths.ts'
  */
 export async function startAgent({ settings }: { settings: string }): Promise<boolean> {
   const systemctl = (...words: string[]): Promise<boolean> =>
-    command('systemctl', words, { timeoutMs: 120_000 }).then(
-      () => true,
-      () => false,
-    )
+    succeeds(command('systemctl', words, { timeoutMs: 120_000 }))
   for (const unit of [agentUnit, workloadsUnit]) await systemctl('stop', unit)
   const start = (): Promise<boolean> => systemctl('enable', '--now', '--quiet', agentUnit)
   await writeDurably(settingsFile, settings).catch(async (error: unknown) => {
