@@ -1,6 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { whyUnmounted } from '../../../src/control-plane/kubeadm/host/data-disk.ts'
+import { parseHostFacts } from '../../../src/control-plane/kubeadm/host/facts.ts'
+import { preflight } from '../../../src/control-plane/kubeadm/preflight/preflight.ts'
+import { declarationWith } from '../../core/healing/declared.ts'
 import { isPossible, runOnEmptyHost, source } from './empty-host.ts'
+import { podWith } from './seen.ts'
 
 test.each([
   ['nothing names a disk', undefined, '', undefined],
@@ -22,6 +26,28 @@ test.each([
   const memory = mountPoint && { generation: 1, mountPoint }
 
   expect(whyUnmounted({ dataFolder: '/var/lib/etcd', memory, fstab, mounts })?.split('. ')[0]).toBe(expected)
+})
+
+test.each(['found-cluster', 'add-members'])('%s is refused on a host that lacks its disk', async (action) => {
+  const unmounted = '/var/lib/etcd is not mounted'
+  const facts = new Map([...'ab'].map((name) => [name, { ...parseHostFacts(''), unmounted }]))
+  const hostOf = (name: string) => ({
+    name,
+    run: async () => ({ stdout: '' }),
+    command: async () => ['true'],
+  })
+
+  const problems = await preflight(
+    { hostOf },
+    { get: async () => undefined },
+    declarationWith('ab'),
+    { unreachable: [], facts },
+    { steps: [{ action, nodes: ['a'] }], problems: [] },
+  )
+
+  expect(problems.filter(({ message }) => message === unmounted)).toMatchObject([
+    { severity: 'error', path: 'a' },
+  ])
 })
 
 describe.runIf(isPossible)('on a master whose disk was not mounted when kubelet started', () => {
@@ -57,6 +83,21 @@ print(said)`)
       [expect.stringContaining('not mounted'), false],
       [expect.stringContaining('no etcd log'), false],
       [expect.stringContaining("another cluster's data"), false],
+      ['done', true],
+    ])
+  })
+
+  test('with --wal-dir, it returns although the data directory has no log', async () => {
+    const found = await onMaster(`
+const said = []
+const attempt = async () => said.push([await run('return-etcd-manifest'), fs.existsSync(manifest)])
+await writeDurably(aside, ${JSON.stringify(podWith('etcd', { 'wal-dir': '/wal' }).etcd)})
+mount(); await attempt()
+await writeDurably('/var/lib/etcd/member/snap/db', 'x'); await attempt()
+print(said)`)
+
+    expect(found).toEqual([
+      [expect.stringContaining('no etcd log'), false],
       ['done', true],
     ])
   })

@@ -1,0 +1,49 @@
+import { gzipSync } from 'node:zlib'
+import { expect, test } from 'vitest'
+import { rebuildOnHosts } from '../../../src/control-plane/kubeadm/etcd/rebuild.ts'
+
+/** Recovers from the data on master a. Master b, or a quorum elsewhere, returns while that data is copied. */
+async function recover(returning: 'quorum' | 'host') {
+  const tasks: string[] = []
+  const isBack = (what: string) => what === returning && tasks.includes('snapshot-data')
+  const answer = async (what: string) => (isBack(what) ? { members: [] } : Promise.reject(new Error('down')))
+  const host = {
+    name: 'a',
+    run: async () => ({ stdout: gzipSync('snapshot').toString('base64') }),
+    upload: async () => {},
+  }
+  const member = { status: () => answer('quorum'), memberList: () => answer('quorum') }
+  const context = {
+    cluster: { metadata: { name: 'shop' } },
+    etcd: async () => ({ clients: { of: () => member }, masters: [{ id: 'b' }] }),
+    agents: {
+      async run(_, task: string) {
+        tasks.push(task)
+        if (task === 'place-data') throw new Error('the old data was replaced')
+      },
+    },
+  }
+  const from = { kind: 'member', where: 'a', folder: '/var/lib/etcd', generation: 1 }
+  const error = await rebuildOnHosts(
+    {
+      context,
+      report() {},
+      survivors: [{ name: 'a', host, copies: [from] }],
+      absent: [{ name: 'b', run: () => answer('host') }],
+      workers: [],
+    },
+    { copies: [from], decision: { do: 'rebuild', generation: 2, from } },
+    { refuseLostLock: async () => {} },
+  ).catch((error: unknown) => error)
+  return { error, tasks }
+}
+
+test.each(['quorum', 'host'] as const)(
+  'a recovery resumes the old members if a %s returns during the copy',
+  async (returning) => {
+    const { error, tasks } = await recover(returning)
+
+    expect(error).toMatchObject({ code: 'recovery-outdated' })
+    expect(tasks.slice(-4)).toEqual(['prepare-data', 'discard-data', 'resume-pods', 'end-recovery'])
+  },
+)
