@@ -29,7 +29,7 @@ export const limitedActions = {
     does: 'restart kubelet',
     only: 'hosts',
     trigger:
-      'For half of `repair.after`, it is stopped or hangs, or does not run a component because it rejected the pod or missed a new manifest. Its runtime responds',
+      'For half of `repair.after`, it is stopped or hangs, or does not run a component because it rejected the pod or missed a new manifest. Its runtime responds, and etcd has its data',
     undo: nothingReplaced,
     backoffMs: minuteMs,
     stableMs,
@@ -80,7 +80,7 @@ export const limitedActions = {
     trigger: 'It had nftables rules, and they are gone',
     undo: 'kubelet starts it again',
     backoffMs: 15_000,
-    stableMs: 0,
+    stableMs,
   },
   'restart-workloads': {
     does: 'restart holdfast-workloads',

@@ -102,6 +102,20 @@ print(said)`)
     ])
   })
 
+  test('a member that runs beneath the mount point changes the record only once fstab agrees', async () => {
+    const found = await onMaster(`
+const disk = await import(${source('control-plane/kubeadm/agent/master/data-disk.ts')})
+const said = []
+for (const fstab of ['/dev/sdb /var/lib/etcd xfs nofail', '']) {
+  await writeDurably('/etc/fstab', fstab)
+  await disk.remember({ generation: 1 }, {})
+  said.push((await disk.whyDiskUnmounted({})) ?? 'mounted')
+}
+print(said)`)
+
+    expect(found).toEqual([expect.stringContaining('not mounted'), 'mounted'])
+  })
+
   test('it never replaces a newer one, and cannot come back later', async () => {
     const found = await onMaster(`
 await writeDurably(manifest, 'newer')

@@ -3,10 +3,15 @@ import { isPossible, runOnEmptyHost, source } from './empty-host.ts'
 
 const rejection = '"Failed to admit pod" pod="kube-system/kube-scheduler-a" err="no room for pods"'
 
+const withEtcd = "fs.writeFileSync('/etc/kubernetes/manifests/etcd.yaml', 'kind: Pod')"
+const withData = "fs.mkdirSync('/var/lib/etcd/member', { recursive: true })"
+
 test.runIf(isPossible).each([
   ['is restarted for a rejection that has left the journal', rejection, '', true],
   ['is not restarted for a component that it never rejected', '', '', false],
   ['is not restarted once the rejected manifest is gone', rejection, 'fs.rmSync(manifest)', false],
+  ['is not restarted while the etcd data is away', rejection, withEtcd, false],
+  ['is restarted once that data is back', rejection, `${withEtcd}; ${withData}`, true],
 ])('kubelet %s', async (_, firstLog, meanwhile, isRestarted) => {
   const calls = await runOnEmptyHost(`import * as fs from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -27,3 +27,23 @@ test.each([
 
   expect(found).toMatchObject({ pool: { clusterId: 'ours' }, isStray })
 })
+
+test.each([
+  ['pauses healing if it has moved to another address', memberAt('a', '10.0.0.9'), true],
+  ['does not if it has a name instead', memberAt('a', 'a.example.com'), false],
+  ['does not before it has started', { ...memberAt('', '10.0.0.1'), clientUrls: [] }, false],
+])('a member %s', async (_, member, isPaused) => {
+  const probes = hosts.map((host) => ({
+    ...host,
+    client: { range: async () => ({ items: [] }) },
+    status: host.name === 'a' ? undefined : { clusterId: 'ours', memberId: host.name, revision: 1 },
+    members: host.name === 'a' ? undefined : [member, ...others],
+  }))
+
+  const { pool } = await poolObserver({ self: 'b', masters: 3 }, () => 0)(probes, {
+    generation: 1,
+    clusterId: 'ours',
+  })
+
+  expect(pool.stranger !== undefined).toBe(isPaused)
+})

@@ -1,3 +1,4 @@
+import { isIP } from 'node:net'
 import { hasCode } from '../../../../base/errors.ts'
 import {
   belongsTo,
@@ -18,6 +19,7 @@ import {
 } from '../../../../core/healing/pool.ts'
 import type { EtcdClient, EtcdMember, EtcdStatus } from '../../../../kube/etcd/client.ts'
 import { runningEtcd } from '../../../../kube/etcd/view.ts'
+import { hostIn } from '../../../../kube/kubeadm/static-pod.ts'
 import {
   healingFolder,
   healingRecordFormat,
@@ -242,7 +244,10 @@ function unknownMemberProblem(
   hosts: readonly PoolAddress[],
   members: readonly EtcdMember[],
 ): string | undefined {
-  const stranger = members.find((member) => !hosts.some((host) => memberOf(host, [member])))
+  // A member that an administrator has moved to another address would look dead at its old one.
+  const isAt = (host: PoolAddress, { clientUrls: urls }: EtcdMember): boolean =>
+    urls.length === 0 || urls.map(hostIn).some((one) => one === host.address || !isIP(one))
+  const stranger = members.find((one) => !hosts.some((host) => memberOf(host, [one]) && isAt(host, one)))
   return (
     stranger &&
     `the etcd member at ${stranger.peerUrls[0]} is not on a master or spare. Run \`holdfast update cluster\``

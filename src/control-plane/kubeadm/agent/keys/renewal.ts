@@ -1,8 +1,8 @@
-import { createPrivateKey, type X509Certificate } from 'node:crypto'
+import type { X509Certificate } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { writeDurably } from '../../../../agent/files.ts'
-import { HoldfastError, messageOf, tryCall } from '../../../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../../../base/errors.ts'
 import {
   type DatedCertificate,
   obstaclesTo,
@@ -13,6 +13,7 @@ import {
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { apiPortIn, flagIn, versionIn } from '../../../../kube/kubeadm/static-pod.ts'
 import { compareVersions } from '../../../../spec/kubernetes-version.ts'
+import { verifyPair } from '../../../../state/pki/certificates.ts'
 import { type MasterCertificate, masterCertificates } from '../../host/certificates.ts'
 import { previousCertificates, rotationFile } from '../../host/paths.ts'
 import { replaceText, textOf } from '../files.ts'
@@ -47,10 +48,8 @@ const validityOf = ({ validFromDate, validToDate }: X509Certificate): Validity =
 })
 
 /** A crash can come between writing a key and its certificate. */
-function matchesKey({ file, certificate }: MasterCertificate): boolean {
-  const matches = (): boolean => certificate.checkPrivateKey(createPrivateKey(read(keyOf(file))))
-  return keyOf(file) === file || tryCall(matches) === true
-}
+const matchesKey = ({ file }: MasterCertificate): boolean =>
+  keyOf(file) === file || verifyPair(read(file), textOf(inKubernetes(keyOf(file))) ?? '')
 
 /** A certificate is due with under 30% of its lifetime left, but at least 30 days. */
 function dated(one: MasterCertificate): DatedCertificate {
@@ -150,12 +149,14 @@ export async function renewCertificates(request?: { names?: readonly string[] } 
   const [nowMs, working] = [Date.now(), await workingComponents()]
   const wanted = ownCertificates().filter(({ name }) => request?.names?.includes(name) ?? true)
   const valid = wanted.filter((one) => !problemOf(dated(one), nowMs))
+  // A running apiserver keeps its last good pair in memory, and reloads the new one.
+  const kept = wanted.filter((one) => working.includes('kube-apiserver') && dated(one).isBroken)
   const obstacle = obstaclesTo(wanted.map(dated), nowMs)
-  const { renewed, failures } = await reissueCertificates(
-    wanted.filter((one) => !whyNotRenewable(dated(one), nowMs)),
-  )
+  const renewable = wanted.filter((one) => !whyNotRenewable(dated(one), nowMs))
+  const { renewed, failures } = await reissueCertificates(renewable)
   const rejected = renewed.filter((one) => !valid.includes(one))
-  if (renewed.length > 0) await restartUsers(renewed, rejected)
+  const unusable = rejected.filter((one) => !kept.includes(one))
+  if (renewed.length > 0) await restartUsers(renewed, unusable)
   if (renewed.length > 0 && rejected.length === 0)
     await stillWorks(working).catch(async (error: unknown) => {
       await install(renewed, inPrevious)

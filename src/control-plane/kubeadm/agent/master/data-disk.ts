@@ -47,12 +47,12 @@ async function runsOnOtherDisk(manifests: Manifests): Promise<boolean> {
  * @param manifests only if their data directory is on the right disk now
  */
 export async function remember(memory: ClusterMemory, manifests?: Manifests): Promise<void> {
-  const [recorded, present] = [
-    (await readMemory())?.mountPoint,
-    manifests && (await presentMountPoint(manifests)),
-  ]
+  const recorded = (await readMemory())?.mountPoint
+  const present = manifests && (await presentMountPoint(manifests))
   const hasMoved = manifests && present && present !== recorded && !(await runsOnOtherDisk(manifests))
-  const mountPoint = hasMoved ? present : recorded
+  // etcd may run on old data beneath the mount point of a disk that is late.
+  const isDeclared = hasMoved && recorded && mountPointsIn(await readIfThere('/etc/fstab')).includes(recorded)
+  const mountPoint = hasMoved && !(isDeclared && (await whyDiskUnmounted(manifests))) ? present : recorded
   if (mountPoint) await writeIfChanged(memberFile, memberMemoryFormat.write({ ...memory, mountPoint }))
 }
 
@@ -62,10 +62,8 @@ export const forgetCluster = (): Promise<void> => remember({ generation: 0 })
 /** The operator has declared the data disk lost, so new data goes wherever its directory is now. */
 export async function forgetDisk(): Promise<void> {
   const mountPoint = (await presentMountPoint(keptManifests())) ?? '/'
-  await writeIfChanged(
-    memberFile,
-    memberMemoryFormat.write({ generation: 0, ...(await readMemory()), mountPoint }),
-  )
+  const memory = { generation: 0, ...(await readMemory()), mountPoint }
+  await writeIfChanged(memberFile, memberMemoryFormat.write(memory))
 }
 
 export const whyDiskUnmounted = async (manifests = keptManifests()): Promise<string | undefined> =>

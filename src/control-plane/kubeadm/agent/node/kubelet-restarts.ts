@@ -7,12 +7,11 @@ import { kubeletHealthUrl } from '../../../../agent/settings/first-start.ts'
 import { runsOf } from '../../../../agent/settings/log-tail.ts'
 import { masterManifests } from '../../../../core/plan/host-node.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
-import type { Component } from '../../../../kube/kubeadm/static-pod.ts'
-import { whyDiskUnmounted } from '../master/data-disk.ts'
+import { type Component, dataFolderIn } from '../../../../kube/kubeadm/static-pod.ts'
 import { runtimeResponds } from '../master/kubeadm.ts'
 import { ownPause } from '../master/own-state.ts'
 import { kubeletProperty, whyRejected } from '../master/restart.ts'
-import { isActive, isListening, manifestPath, processOf } from '../master/static-pods.ts'
+import { isActive, isListening, manifestPath, ownManifests, processOf } from '../master/static-pods.ts'
 
 export async function kubeletProblem(): Promise<string | undefined> {
   // After `kubeadm reset`, kubelet is not meant to run.
@@ -58,8 +57,8 @@ async function canRestartHelp(): Promise<boolean> {
   // systemd is already restarting a kubelet that exits.
   const state = await command('systemctl', ['show', '--value', '--property=SubState', 'kubelet'])
   if (state.startsWith('auto-restart') || !(await runtimeResponds()) || (await ownPause())) return false
-  // The guard would stop a member that still has its disk.
-  return processOf('etcd') === undefined || !(await whyDiskUnmounted())
+  // Otherwise the guard would stop etcd, whose disk may be unmounted, or whose data someone is restoring.
+  return !existsSync(manifestPath('etcd')) || existsSync(`${dataFolderIn(ownManifests())}/member`)
 }
 
 /** @param afterMs half of the time until a failover, which the first restart may still prevent */
