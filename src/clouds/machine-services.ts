@@ -1,15 +1,15 @@
 import { registriesFolder, sandboxImage, stoppedFolder } from '../base/constants.ts'
 
 /**
- * How systemd runs the agent, on every cloud. A small heap, one arena, few threads and no top-tier compiler keep it
- * at 70 to 95 MB, including 56 MB of Node's own code.
+ * How systemd runs the agent, on every cloud. A small heap, one arena, few threads and no optimizing compiler keep it
+ * below 90 MB, including about 45 MB of Node's own code.
  * KillMode=process: what the agent started (a restore, a shell) keeps running when the agent restarts.
  * The agent turns on the watchdog itself (`agent/program.ts`).
  */
 export const agentService = `[Service]
 Environment=PATH=/opt/holdfast/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 Environment=NODE_ENV=production MALLOC_ARENA_MAX=1 MALLOC_TRIM_THRESHOLD_=65536 UV_THREADPOOL_SIZE=2
-ExecStart=/opt/holdfast/node --max-semi-space-size=1 --max-old-space-size=48 --v8-pool-size=1 --optimize-for-size --no-turbofan --expose-gc /opt/holdfast/agent.cjs
+ExecStart=/opt/holdfast/node --max-semi-space-size=1 --max-old-space-size=48 --v8-pool-size=1 --optimize-for-size --no-maglev --no-turbofan --expose-gc /opt/holdfast/agent.cjs
 Restart=always
 RestartSec=1
 KillMode=process
