@@ -133,6 +133,12 @@ export const outages = {
     remove: ({ masters }) => onEach(masters, 'mv /root/ca.key /etc/kubernetes/pki'),
   },
 
+  /** A running apiserver keeps the key in memory. */
+  'a deleted apiserver key': {
+    cause: ({ masters }) => onEach(masters, 'rm /etc/kubernetes/pki/apiserver.key'),
+    remove: async () => {},
+  },
+
   /** What a renewal under a clock that was a month ahead leaves. The clock is right again, so nothing is left to remove. */
   'certificates that are not valid yet': {
     cause: ({ masters }) =>

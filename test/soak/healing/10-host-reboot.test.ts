@@ -14,7 +14,7 @@ import { nothingLost, nothingStale, votersOf } from '../../e2e/support/expectati
 import { mustRun } from '../../e2e/support/holdfast.ts'
 import { etcdIds, inventory, machinesOf } from '../../e2e/support/machines.ts'
 import { base, clusterName, home, kubeconfigFile } from '../../e2e/support/place.ts'
-import { probes, servicesWork } from '../../e2e/support/probe.ts'
+import { deployProbe, servicesWork } from '../../e2e/support/probe.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { defined, eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
@@ -31,7 +31,7 @@ test('after a reboot of this host `up` brings the same cluster back with its dat
   const ids = await etcdIds(defined((await machinesOf('master'))[0], 'master'), 'main')
   const uids = (await nodes(target)).map(({ metadata }) => metadata.uid).sort()
   const kubeconfig = readFileSync(kubeconfigFile, 'utf8')
-  const hadProbes = (await probes(target, 'on-masters')).length > 0
+  await deployProbe()
   const writer = await startWriter(target)
   await eventually('it writes', 10_000, async () => expect(writer.acknowledged()).toBeGreaterThan(20))
   // Whatever is acknowledged up to the very last moment counts: it writes while everything is killed.
@@ -65,5 +65,5 @@ test('after a reboot of this host `up` brings the same cluster back with its dat
   nothingLost(await writes.stop(), 20)
   await nothingStale(target)
   await mustBeWell()
-  if (hadProbes) await servicesWork(clusterName, 120_000)
+  await servicesWork(clusterName, 120_000)
 })

@@ -22,6 +22,14 @@ test('an offline CA key: the certificates are renewed once it is back', { timeou
   }),
 )
 
+test('a deleted apiserver key is replaced, and no apiserver is restarted', { timeout }, () =>
+  withstand('a deleted apiserver key', {
+    lastsMs: 65_000,
+    during: (_, { masters }) =>
+      Promise.all(masters.map((master) => sh(master, 'test -s /etc/kubernetes/pki/apiserver.key'))),
+  }),
+)
+
 test('a scheduler image that does not exist', { timeout }, () =>
   withstand('a scheduler image that does not exist'),
 )
