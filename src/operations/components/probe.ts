@@ -27,23 +27,22 @@ const isStartedByRoot = (status: string, cgroup: string): boolean =>
 
 /**
  * User pods may run binaries with the same name. Only static pods have a UID without dashes, which is part of their
- * cgroup's name.
+ * cgroup's name. The oldest counts, because a child has its parent's command line until it runs another program.
  */
 function findProcess({ name, program, having, isUnit }: ComponentFacts): number | undefined {
   const shares = (pid: string, kind: string): boolean =>
     tryCall(() => readlinkSync(`/proc/${pid}/ns/${kind}`)) === readlinkSync(`/proc/self/ns/${kind}`)
-  for (const pid of readdirSync('/proc')) {
-    if (!/^\d+$/.test(pid)) continue
-    const words = textOf(`/proc/${pid}/cmdline`)
-    if (basename(words.split('\0')[0] ?? '') !== program || !words.includes(having)) continue
+  const found = readdirSync('/proc').filter((pid) => {
+    const words = /^\d+$/.test(pid) ? textOf(`/proc/${pid}/cmdline`) : ''
+    if (basename(words.split('\0')[0] ?? '') !== program || !words.includes(having)) return false
     const cgroup = textOf(`/proc/${pid}/cgroup`)
-    if (!isStartedByRoot(textOf(`/proc/${pid}/status`), cgroup)) continue
+    if (!isStartedByRoot(textOf(`/proc/${pid}/status`), cgroup)) return false
     const isOurs = isUnit
       ? cgroup.includes(`/${name}.service`)
       : /pod[0-9a-f]{16}/.test(cgroup) && shares(pid, 'net')
-    if (isOurs || shares(pid, 'mnt')) return Number(pid)
-  }
-  return undefined
+    return isOurs || shares(pid, 'mnt')
+  })
+  return found.map(Number).sort((one, other) => startTicks(one) - startTicks(other))[0]
 }
 
 const manifestOf = (pod: string): string => textOf(`/etc/kubernetes/manifests/${pod}.yaml`)
@@ -51,12 +50,14 @@ const manifestOf = (pod: string): string => textOf(`/etc/kubernetes/manifests/${
 /** kubeadm calls its only etcd just `etcd`. */
 const podOf = (name: string): string => (name === 'etcd-main' && manifestOf('etcd') !== '' ? 'etcd' : name)
 
+/** proc_pid_stat(5): field 22, in hundredths of a second since the host's boot. The second field may contain spaces. */
+const startTicks = (pid: number): number =>
+  Number(textOf(`/proc/${pid}/stat`).split(') ').at(-1)?.split(' ')[19]) || Number.POSITIVE_INFINITY
+
 /** @throws RangeError if the process has exited. */
 function startedAt(pid: number): string {
-  // proc_pid_stat(5): field 22, in hundredths of a second since the host's boot. The second field may contain spaces.
-  const ticks = Number(textOf(`/proc/${pid}/stat`).split(') ').at(-1)?.split(' ')[19])
   const uptimeMs = Number(textOf('/proc/uptime').split(' ')[0]) * 1000
-  return new Date(Date.now() - uptimeMs + ticks * 10).toISOString()
+  return new Date(Date.now() - uptimeMs + startTicks(pid) * 10).toISOString()
 }
 
 function ask(
