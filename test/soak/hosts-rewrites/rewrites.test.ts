@@ -24,7 +24,8 @@ test('an offline CA key: the certificates are renewed once it is back', { timeou
 
 test('a deleted apiserver key is replaced, and no apiserver is restarted', { timeout }, () =>
   withstand('a deleted apiserver key', {
-    lastsMs: 65_000,
+    // The agent looks once a minute, and acts if it finds the same twice.
+    lastsMs: 135_000,
     during: (_, { masters }) =>
       Promise.all(masters.map((master) => sh(master, 'test -s /etc/kubernetes/pki/apiserver.key'))),
   }),
