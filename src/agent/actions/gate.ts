@@ -96,11 +96,8 @@ export function openGate(settings: GateSettings, dependencies: GateDependencies)
       remedy && attempts && decideAttempt(attempts, { afterMs: 0, ...action, ...remedy }, nowMs())
     if (verdict === 'give-up') {
       const why = [remedy?.reason, failures.get(key)].filter(Boolean).join('; ')
-      return report(
-        stuckPart(key),
-        'ActionAbandoned',
-        `gave up after ${maxAttempts} attempts to ${action.does}: ${why}`,
-      )
+      const text = `gave up after ${maxAttempts} attempts to ${action.does}: ${why}`
+      return report(stuckPart(key), 'ActionAbandoned', text)
     }
     const mayAct = await permits(key, action.does, verdict === 'act' ? remedy?.reason : undefined)
     const lock = mayAct && action.isDisruptive && !remedy?.isUrgent ? settings.lock : undefined

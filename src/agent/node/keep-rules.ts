@@ -32,10 +32,8 @@ export function kubeProxyKeeper(
     // A listing can race with kube-proxy's own update, so a loss must be seen twice.
     const has = (await hasRules()) || (had && (await hasRules()))
     had ||= has
-    await gate.attempt(
-      'restart-kube-proxy',
-      had && !has ? { reason: 'its rules are gone', prepare, act } : undefined,
-    )
+    const remedy = had && !has ? { reason: 'its rules are gone', prepare, act } : undefined
+    await gate.attempt('restart-kube-proxy', remedy)
   }
 }
 

@@ -5,7 +5,6 @@ import { get as getHttp } from 'node:http'
 import { get as getHttps } from 'node:https'
 import { basename } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { tryCall } from '../../base/errors.ts'
 import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
 
 /*
@@ -18,6 +17,14 @@ const pollMs = 100
 /** A busy apiserver may take seconds. A poll uses the shorter timeout, because it retries. */
 const answerTimeoutMs = 5_000
 const pollTimeoutMs = 1_500
+
+function tryCall<T>(call: () => T): T | undefined {
+  try {
+    return call()
+  } catch {
+    return undefined
+  }
+}
 
 const textOf = (path: string): string => tryCall(() => readFileSync(path, 'utf8')) ?? ''
 

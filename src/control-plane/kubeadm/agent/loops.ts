@@ -124,9 +124,7 @@ function leaderSpaceKeeper(node: string, { spec }: ClusterSpec): () => Promise<v
 }
 
 function leaderSmokeTest(cluster: ClusterSpec): () => Promise<void> {
-  const keeper = smokeTestRunner({
-    api: ownApi(inKubernetes('admin.conf')),
-    declared: async () => cluster,
-  })
+  const api = ownApi(inKubernetes('admin.conf'))
+  const keeper = smokeTestRunner({ api, declared: async () => cluster })
   return async () => ((await isLeader()) ? keeper.tick() : keeper.forget())
 }
