@@ -16,7 +16,7 @@ export function becomeRootWith(argv: readonly string[], io: Io): Io['becomeRoot'
     hasTried = true
     const note = (): void => {
       if (env['HOLDFAST_QUIET'] || env['HOLDFAST_PROGRESS'] === 'json') return
-      io.err('Local clusters need root, so Holdfast runs this command with sudo.\n')
+      io.err('This command needs root, so Holdfast runs it with sudo.\n')
     }
     if (!sudoWorks(env, note)) return
     const { variables, folders } = rootEnvironment(env)

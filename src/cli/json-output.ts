@@ -38,6 +38,7 @@ export interface JsonOutput {
   inspect: Inspection
   'validate cluster': Validation
   'host check': HostCheck
+  'host diagnose': Diagnosis
   'host adopt': Adopted
   'component status': Component[]
   'component stop': ChangedComponent[]
@@ -236,6 +237,25 @@ type Validation = { cluster: string; ok: boolean; checks: Check[] }
 // soon: passing, but not settled yet; commands that wait keep waiting
 type Check = { name: string; title: string; ok: boolean; reason: string; note?: 'warning' | 'soon' }
 type HostCheck = { cluster: string; ok: boolean; problems: Problem[] }
+
+type Diagnosis = {
+  ok: boolean // the API is up, and there is no cause
+  isApiUp: boolean
+  causes: Cause[] // the first broken link comes first
+  consequences: string[]
+  nextBoot: Cause[] // what the next reboot would break
+  etcdData: { host: string; folder: string; state: 'intact' | 'damaged' | 'missing' | 'unknown' }[]
+  checked: string[]
+  facts: object // for bug reports; its fields may change
+}
+type Cause = {
+  id: string // such as swap or unknown
+  host: string
+  link: string // host, runtime, kubelet, a control plane component, or endpoint
+  problem: string
+  evidence: string[]
+  fix: { advice: string; commands: string[] } // those that begin with holdfast run on the workstation
+}
 
 type DrillReport = {
   drill: string

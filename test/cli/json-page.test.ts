@@ -41,6 +41,8 @@ const printed: Record<string, string> = {
   ClusterEvent: `${source('operations/events/operator-events.ts')}.ClusterEvent`,
   Component: `${source('operations/components/observe.ts')}.ComponentStatus`,
   Defragmented: `${source('kube/etcd/members.ts')}.Defragmented`,
+  Diagnosis: returned('cli/commands/diagnose.ts', 'diagnosisData'),
+  Cause: `${source('core/diagnosis/diagnose.ts')}.Finding`,
   Demo: `${source('cli/demo.ts')}.DemoReport`,
   Consistency: `${source('features/drills/consistency/consistency.ts')}.Consistency`,
   Drill: `${source('features/drills/operations/list.ts')}.DrillOffer`,

@@ -125,6 +125,7 @@ const needACluster = [
   'backup restore',
   'recover',
   'demo',
+  'host diagnose',
   'host adopt',
   'import kops',
   'host convert',

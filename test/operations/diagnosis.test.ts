@@ -1,14 +1,10 @@
-import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
-import { execa } from 'execa'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { decisiveLine } from '../../src/agent/settings/log-tail.ts'
 import { checkSystemComponents, describeErrors, podErrors } from '../../src/operations/diagnosis/check.ts'
-import { errorsScript } from '../../src/operations/diagnosis/machines.ts'
 import { symptomOf } from '../../src/operations/diagnosis/pods.ts'
 import { redactor } from '../../src/operations/support/redact.ts'
 import { openMemoryStore } from '../../src/state/store/memory.ts'
+import { hostWith, logLine, masterOutputs } from './probed-host.ts'
 import { declare } from './support.ts'
 
 const ago = (seconds: number) => new Date(Date.now() - seconds * 1000).toISOString()
@@ -138,38 +134,27 @@ test('a failed step shows the errors of its component, starting on the node that
 })
 
 test('without the API, errors come from the masters, except for recovered and stopped components', async () => {
-  const root = mkdtempSync(join(tmpdir(), 'hf-errors-'))
-  onTestFinished(() => rmSync(root, { recursive: true }))
-  function write(path: string, text: string, seconds = 0): void {
-    mkdirSync(dirname(join(root, path)), { recursive: true })
-    writeFileSync(join(root, path), text, { mode: 0o755 })
-    utimesSync(join(root, path), new Date(), new Date(ago(seconds)))
+  const outputs = masterOutputs()
+  for (const name of ['kube-apiserver', 'kube-scheduler'])
+    outputs[`/etc/kubernetes/manifests/${name}.yaml`] = 'kind: Pod\nspec: { containers: [{}] }'
+  const log = (name: string, run: number, seconds: number, line: string) => {
+    outputs[`/var/log/pods/kube-system_${name}-a_0f/${name}/${run}.log`] = logLine(seconds, line)
   }
-  const log = (name: string, run: number, seconds: number, line: string) =>
-    write(
-      `var/log/pods/kube-system_${name}-a_0f/${name}/${run}.log`,
-      `${ago(seconds)} stderr F ${line}\n`,
-      seconds,
-    )
-  write('bin/systemctl', '#!/bin/sh\n[ $2 = kubelet ] && echo activating || echo inactive')
-  write('bin/journalctl', '#!/bin/sh\necho swap is on')
-  for (const name of ['etcd', 'kube-apiserver', 'kube-scheduler'])
-    write(`etc/kubernetes/manifests/${name}.yaml`, '')
   log('etcd', 5, 200, 'flag provided but not defined: -nope')
-  log('kube-apiserver', 3, 50, 'F0101 00:00:00 1 x.go:1] Error creating leases')
   log('kube-apiserver', 4, 5, 'starting')
-  log('kube-scheduler', 3, 100, 'Error: recovered')
+  log('kube-apiserver', 3, 50, 'F0101 00:00:00 1 x.go:1] Error creating leases')
   log('kube-scheduler', 4, 90, 'starting')
+  log('kube-scheduler', 3, 100, 'Error: recovered')
   log('kube-controller-manager', 3, 5, 'Error: stopped')
-  const run = () => execa('sh', ['-c', errorsScript(root)], { env: { PATH: `${root}/bin:/usr/bin:/bin` } })
-  const host = async (id: string) => (id === 'b' ? Promise.reject(new Error('unreachable')) : { run })
+  const host = async (id: string) =>
+    id === 'b' ? Promise.reject(new Error('unreachable')) : hostWith(outputs)
   const machines = Object.entries({ a: 'master', b: 'master', c: 'node' }).map(([id, role]) => ({
     id,
     role,
     state: 'running',
   }))
 
-  const [{ ok, reason }] = await checkSystemComponents(
+  const [{ ok, reason }, diagnosis] = await checkSystemComponents(
     { store: openMemoryStore() } as never,
     { name: 'try', declaration: declare(), cloud: { host } } as never,
     [failed('api')],
@@ -177,20 +162,25 @@ test('without the API, errors come from the masters, except for recovered and st
   )
 
   expect(ok).toBe(true)
-  expect(reason).toMatch(/^kubelet on a .*swap is on; etcd on a .*-nope; kube-apiserver on a [^;]*leases$/)
+  expect(reason).toMatch(
+    /^kubelet on a .*cannot parse.*; etcd on a .*-nope; kube-apiserver on a [^;]*leases$/,
+  )
+  expect(diagnosis).toMatchObject({
+    name: 'diagnosis',
+    reason: expect.stringContaining('The API is down because'),
+  })
 })
 
 test('no log line is shown if the secrets to redact cannot be read', async () => {
   const denied = () => Promise.reject(new Error('access denied'))
-  const run = async () => ({ stdout: '0\n==> kubelet failed\ncannot parse sesame' })
 
-  const [{ reason }] = await checkSystemComponents(
+  const results = await checkSystemComponents(
     { store: { get: denied, list: denied } } as never,
-    { name: 'try', declaration: declare(), cloud: { host: async () => ({ run }) } } as never,
+    { name: 'try', declaration: declare(), cloud: { host: async () => hostWith(masterOutputs()) } } as never,
     [failed('api')],
     { machines: [{ id: 'a', role: 'master', state: 'running' }] } as never,
   )
 
-  expect(reason).toContain('kubelet on a')
-  expect(reason).not.toContain('sesame')
+  expect(results[0].reason).toContain('kubelet on a')
+  expect(JSON.stringify(results)).not.toContain('sesame')
 })

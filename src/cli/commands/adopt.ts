@@ -1,18 +1,22 @@
 import { InvalidArgumentError } from 'commander'
 import { HoldfastError } from '../../base/errors.ts'
-import { quote } from '../../base/exec/ssh-command.ts'
 import { WrongUserError } from '../../base/exec/ssh-errors.ts'
+import type { SshSettings } from '../../control-plane/kubeadm/observe/access.ts'
+import { shellWord } from '../../core/diagnosis/finding.ts'
 import type { Adopted } from '../../operations/hosts/adopt.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { wholeNumber } from '../options.ts'
 import { printResult, renderTable } from '../print.ts'
 
-interface AdoptFlags extends CommonOptions {
+export interface LoginFlags extends CommonOptions {
   user?: string
   port?: number
   identity?: string
   jump?: string
+}
+
+interface AdoptFlags extends LoginFlags {
   host?: Record<string, string>
   renewCertificates?: boolean
 }
@@ -27,26 +31,35 @@ Examples:
   holdfast host adopt admin@10.0.0.1 --cluster shop --identity ~/.ssh/shop --jump gate.example.com
   holdfast host adopt master-1 --cluster shop --host worker-1=203.0.113.7`
 
-export function registerAdopt(parent: CliCommand, cli: Cli): void {
-  parent
-    .subcommand('adopt <HOST>', 'Manage an existing kubeadm cluster over SSH.', examples)
-    .alias('connect')
-    .withOutput()
+export const withLoginOptions = (command: CliCommand): CliCommand =>
+  command
     .withHostKeys()
     .option('--user <user>', 'SSH user; non-root users need sudo')
     .option('--port <port>', 'SSH port', wholeNumber)
     .option('--identity <file>', 'SSH private key')
     .option('--jump <host>', 'jump host: [user@]host[:port]')
+
+export function loginOf(host: string, options: LoginFlags): { address: string; ssh: SshSettings } {
+  const [, given, address = host] = /^(?:([^@]+)@)?(.+)$/.exec(host) ?? []
+  const { user = given, port, identity: identityFile, jump } = options
+  return {
+    address,
+    ssh: {
+      ...(user && { user }),
+      ...(port && { port }),
+      ...(identityFile && { identityFile }),
+      ...(jump && { jump }),
+    },
+  }
+}
+
+export function registerAdopt(parent: CliCommand, cli: Cli): void {
+  const command = parent.subcommand('adopt <HOST>', 'Manage an existing kubeadm cluster over SSH.', examples)
+  withLoginOptions(command.alias('connect').withOutput())
     .option('--host <node=address>', 'SSH address of another node; can be repeated', addressOfNode)
     .option('--renew-certificates', "renew HOST's certificates first if they have expired")
     .run(async (options: AdoptFlags, host: string) => {
-      const { user, address } = targetOf(host)
-      const ssh = {
-        ...((options.user ?? user) ? { user: options.user ?? user } : {}),
-        ...(options.port ? { port: options.port } : {}),
-        ...(options.identity ? { identityFile: options.identity } : {}),
-        ...(options.jump ? { jump: options.jump } : {}),
-      }
+      const { address, ssh } = loginOf(host, options)
       const { adoptCluster } = await import('../../operations/hosts/adopt.ts')
       const adopted = await cli.operate(options, (operation) =>
         adoptCluster(operation, {
@@ -70,7 +83,7 @@ export function registerAdopt(parent: CliCommand, cli: Cli): void {
 }
 
 /** The same command for another login. */
-function argumentsFor(login: string, options: AdoptFlags): string {
+export function argumentsFor(login: string, options: AdoptFlags): string {
   const { name: cluster, state, port, identity, jump, host = {} } = options
   return [
     login,
@@ -81,7 +94,7 @@ function argumentsFor(login: string, options: AdoptFlags): string {
     ...(options.acceptNewHostKeys ? ['--accept-new-host-keys'] : []),
     ...(options.renewCertificates ? ['--renew-certificates'] : []),
   ]
-    .map((word) => (/^[\w@:=./-]+$/.test(word) ? word : quote(word)))
+    .map(shellWord)
     .join(' ')
 }
 
@@ -89,11 +102,6 @@ function addressOfNode(text: string, others: Record<string, string> = {}): Recor
   const [, node, address] = /^([^=]+)=([^-\s]\S*)$/.exec(text) ?? []
   if (!node || !address) throw new InvalidArgumentError('Use NODE=ADDRESS, such as worker-1=203.0.113.7.')
   return { ...others, [node]: address }
-}
-
-const targetOf = (host: string): { user?: string; address: string } => {
-  const [, user, address = host] = /^(?:([^@]+)@)?(.+)$/.exec(host) ?? []
-  return user ? { user, address } : { address }
 }
 
 export const adoptedData = ({ cluster, kubernetesVersion, server, nodes }: Adopted) => ({
@@ -109,7 +117,7 @@ export const adoptedData = ({ cluster, kubernetesVersion, server, nodes }: Adopt
 })
 
 function adoptedText(
-  { cluster, kubernetesVersion, server, nodes, apiError }: Adopted,
+  { cluster, kubernetesVersion, server, nodes, apiError, diagnosis }: Adopted,
   unchanged: string,
   convert: string,
 ): string {
@@ -123,7 +131,7 @@ function adoptedText(
   const workers = nodes.filter(({ member, unreachable }) => !member && !unreachable)
   const names = [...masters, ...workers].slice(0, 3).map(({ name }) => name)
   const next = apiError
-    ? `The API is not available. ${apiError}\nIf etcd has lost quorum, see what is left with \`holdfast recover ${cluster}\`.\n`
+    ? `The API is not available. ${apiError}\n${diagnosis ? `${diagnosis}\n` : ''}If etcd has lost quorum, see what is left with \`holdfast recover ${cluster}\`.\n`
     : masters.length === 1 && names.length === 3 && !masters[0]?.usesExternalEtcd
       ? `It has one master. See how to make it highly available:\n  holdfast ${convert} ${cluster} --masters ${names.join(',')}\n`
       : `Check it with \`holdfast validate cluster ${cluster}\`.\n`

@@ -13,12 +13,14 @@ import { readSources } from '../read-input.ts'
 import { planOrApply } from '../show-plan.ts'
 import { registerAdopt } from './adopt.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
+import { registerDiagnose } from './diagnose.ts'
 import { registerRelease } from './release.ts'
 
 const examples = `
 To create a cluster on hosts, list them in a file and run \`holdfast create -f FILE\`.
 
 Examples:
+  holdfast host diagnose ubuntu@host-a               Find out why a cluster is down
   holdfast host adopt ubuntu@host-a --cluster shop   Manage an existing kubeadm cluster
   holdfast host convert shop --masters a,b,c         Plan going from one master to three
   holdfast host check shop                           Run preflight checks on its hosts
@@ -29,7 +31,12 @@ Examples:
   holdfast host replace host-c host-d                Plan replacing host-c with host-d`
 
 export function registerHost(program: CliCommand, cli: Cli): void {
-  const host = program.group('host', 'Adopt, convert and maintain clusters on your own hosts.', examples)
+  const host = program.group(
+    'host',
+    'Diagnose, adopt, convert and maintain clusters on your own hosts.',
+    examples,
+  )
+  registerDiagnose(host, cli)
   registerAdopt(host, cli)
   registerSync(host, cli)
   registerConvert(host, cli)
@@ -191,6 +198,7 @@ interface RebootFlags extends ChangeFlags {
   all?: boolean
   patch?: string
   ifNeeded?: boolean
+  force?: boolean
   maxUnavailable?: MaxUnavailable
 }
 
@@ -200,6 +208,7 @@ function registerReboot(host: CliCommand, cli: Cli): void {
     .option('--all', 'reboot every node in the cluster')
     .option('--patch <command>', 'shell command to run as root on each host after draining it', patchCommand)
     .option('--if-needed', 'reboot only hosts whose updated packages need it, after the patch')
+    .option('--force', 'reboot a host although Holdfast expects that to break it')
     .addOption(maxUnavailableOption())
   withDrainOptions(command)
     .option(
@@ -227,6 +236,7 @@ function registerReboot(host: CliCommand, cli: Cli): void {
           hosts: all ? undefined : [...new Set(hosts)],
           patch,
           ifNeeded,
+          force: options.force ?? false,
           maxUnavailable,
           backWithinMs: options.validationTimeout,
           drain: drainSettings(options),
@@ -245,12 +255,13 @@ function patchCommand(text: string): string {
 }
 
 function commandOf(cluster: string, hosts: readonly string[], options: RebootFlags): string {
-  const { all, patch, ifNeeded, maxUnavailable } = options
+  const { all, patch, ifNeeded, force, maxUnavailable } = options
   const flags = flagWords({
     all,
     cluster,
     patch: patch && `'${patch.replaceAll("'", `'\\''`)}'`,
     'if-needed': ifNeeded,
+    force,
     'max-unavailable': maxUnavailable,
   })
   return `${['host reboot', ...hosts].join(' ')}${flags}${drainWords(options)} --yes`

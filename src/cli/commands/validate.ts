@@ -1,4 +1,5 @@
 import { InvalidInputError } from '../../base/errors.ts'
+import type { Diagnosed } from '../../operations/diagnosis/diagnose.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { durationMs } from '../options.ts'
@@ -29,16 +30,23 @@ export function registerValidate(program: CliCommand, cli: Cli): void {
         throw new InvalidInputError('--quick and --trial are mutually exclusive', [], 'Use one of them.')
       const trial = options.quick ? undefined : options.trial ? 'always' : 'if-managed'
       const { validateCluster } = await import('../../operations/cluster/validate.ts')
+      let found: Diagnosed | undefined
       const checks = await cli.operateOnRunning(options, name, (operation, cluster) =>
         validateCluster(operation, cluster, {
           waitMs: options.wait ?? 0,
           withAddons: true,
           trial,
           isQuick: options.quick,
+          onDiagnosis(diagnosed) {
+            found = diagnosed
+          },
         }),
       )
       const ok = checks.every((result) => result.ok)
       const verdict = `Cluster ${name} is ${ok ? 'ready' : 'not ready'}.`
-      printChecks(cli, options, { cluster: name, ok, checks }, verdict)
+      const details = found
+        ? (await import('../../core/diagnosis/text.ts')).describeDiagnosis(found, found.facts)
+        : []
+      printChecks(cli, options, { cluster: name, ok, checks }, [...details, verdict].join('\n'))
     })
 }

@@ -2,6 +2,7 @@ import type { CheckResult, ExtraChecks, Waiting } from '../../control-plane/chec
 import type { Inventory } from '../../core/inventory.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
 import { refuseDeleted } from '../../state/declared.ts'
+import type { Diagnosed } from '../diagnosis/diagnose.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { refuseNewerRecords } from '../records.ts'
 
@@ -21,6 +22,8 @@ interface ValidateOptions {
   isQuick?: boolean
   /** Needs `withAddons`. `if-managed` skips a cluster that was only adopted. Default: no smoke test. */
   trial?: 'always' | 'if-managed' | undefined
+  /** Needs `withAddons`. Gets the details of the `diagnosis` check. */
+  onDiagnosis?: (found: Diagnosed) => void
 }
 
 /**
@@ -96,8 +99,12 @@ export async function validateCluster(
     results = await (rest().timeoutMs > 0 ? untilPassed(checkOnce, smokeTestPauseMs) : checkOnce())
   results = [...results, ...ofCharts]
   if (!options.withAddons) return results
-  const { checkSystemComponents } = await import('../diagnosis/check.ts')
-  return [...results, ...(await checkSystemComponents(operation, cluster, results, inventory))]
+  const { checkNextBoot, checkSystemComponents } = await import('../diagnosis/check.ts')
+  const [ofBoot, ofComponents] = await Promise.all([
+    checkNextBoot(cluster, results, options.isQuick ?? false),
+    checkSystemComponents(operation, cluster, results, inventory, options.onDiagnosis),
+  ])
+  return [...results, ...ofBoot, ...ofComponents]
 }
 
 /** Between the stages of a rotation. @throws HoldfastError `checks-not-passed` */

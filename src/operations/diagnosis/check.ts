@@ -6,6 +6,8 @@ import { printable } from '../../base/printable.ts'
 import { within } from '../../base/time-limit.ts'
 import { type CheckResult, passed, warned } from '../../control-plane/checks/check.ts'
 import { fromCache } from '../../control-plane/checks/context.ts'
+import type { HostFacts } from '../../core/diagnosis/facts.ts'
+import { headlineOf, oneLine } from '../../core/diagnosis/text.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { DaemonSet, KubeEvent, Pod } from '../../kube/api/objects.ts'
@@ -16,15 +18,22 @@ import { chartsOf } from '../../spec/charts/presets.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { knownSecrets, redactor } from '../support/redact.ts'
-import { type ComponentError, errorsIn, errorsScript, logsErrors } from './machines.ts'
+import { type Diagnosed, diagnoseMachines, readBootFindings } from './diagnose.ts'
+import type { Redact } from './logs.ts'
 import { asSuspect, mentions, nameOf, type Symptom, symptomOf } from './pods.ts'
 
 const timeoutMs = 4_000
-const max = { podsPerComponent: 3, pods: 12, machines: 5, shown: 8, lines: 400, bytes: 512 * 1024 }
+const max = { podsPerComponent: 3, pods: 12, machines: 7, shown: 8, lines: 400, bytes: 512 * 1024 }
 const recentSeconds = 300
 
-/** Logs are redacted before a line is shortened, which could leave half of a secret. */
-type Redact = (text: string) => string
+interface ComponentError {
+  component: string
+  node: string | undefined
+  state: string
+  error: string
+}
+
+const logsErrors = 'logs errors'
 
 const isApiCheck = ({ name }: CheckResult): boolean => name === 'api' || name === 'endpoint'
 const machineChecks =
@@ -33,12 +42,14 @@ const machineChecks =
 /**
  * Warns about each system component that crashes or does not work, with its own last error. It runs after the other
  * checks, whose failures tell it where else to look. It reads no log of a healthy cluster.
+ * @param onDiagnosis is called if the API is down
  */
 export async function checkSystemComponents(
   operation: Operation,
   cluster: Cluster,
   results: readonly CheckResult[],
   inventory: Inventory | undefined,
+  onDiagnosis?: (found: Diagnosed) => void,
 ): Promise<CheckResult[]> {
   const check = { name: 'system-components', title: 'System components are healthy' }
   // On existing hosts, a failed worker is only a warning.
@@ -48,53 +59,129 @@ export async function checkSystemComponents(
   const namespaces = chartsOf(cluster.declaration).flatMap(({ preset, namespace }) =>
     preset ? namespace : [],
   )
-  const [onMachines, ofPods] = await Promise.all([
-    machineErrors(cluster, failed, inventory, redact).catch(() => []),
+  const [found, ofPods] = await Promise.all([
+    suspects(cluster, failed, inventory)
+      .then((machines) =>
+        machines.length > 0 ? diagnoseMachines(cluster, machines, secrets ?? []) : undefined,
+      )
+      .catch(() => undefined),
     failed.some(isApiCheck)
       ? 'the API is unavailable'
       : withAdminApi(cluster, (api) => podErrors(api, namespaces, failed, redact), { timeoutMs }).catch(
           messageOf,
         ),
   ])
+  const isApiDown = failed.some(isApiCheck)
+  const onMachines = (found?.facts.hosts ?? [])
+    .flatMap(errorsOn)
+    .filter(
+      ({ state, node }) => state !== logsErrors || isApiDown || failed.some((one) => mentions(one, node)),
+    )
   const errors = [...onMachines, ...(typeof ofPods === 'string' ? [] : ofPods)].map((one) =>
     secrets ? one : { ...one, error: 'its error is hidden, because the secrets to redact cannot be read' },
   )
-  if (errors.length > 0) return [{ ...check, ...warned(describeErrors(errors)) }]
+  const isExplained = secrets && found && isApiDown && found.causes.length > 0
+  if (isExplained) onDiagnosis?.(found)
+  const cause = isExplained
+    ? [{ name: 'diagnosis', title: 'Why the API is down', ...warned(headlineOf(found)) }]
+    : []
+  if (errors.length > 0) return [{ ...check, ...warned(describeErrors(errors)) }, ...cause]
+  if (isExplained) return cause
   if (typeof ofPods !== 'string') return [{ ...check, ...passed('none reports a failure') }]
   return failed.length > 0 ? [] : [{ ...check, ...warned(`cannot list their pods: ${printable(ofPods)}`) }]
 }
 
-async function machineErrors(
-  { name, cloud, declaration }: Cluster,
+type Listed = readonly { id: string; address: string; role: string; state: string }[]
+
+/** Observing hosts would wait for unreachable ones. */
+const machinesOf = async ({ name, cloud, declaration }: Cluster): Promise<Listed> =>
+  declaration.cluster.spec.hosts?.map(({ name: id, address, role }) => ({
+    id,
+    address,
+    role,
+    state: 'running',
+  })) ?? (await within(timeoutMs, cloud.observe(name))).machines
+
+/** The API knows nothing about a crashing kubelet, and a master cannot report its pods while the API is down. */
+async function suspects(
+  cluster: Cluster,
   failed: readonly CheckResult[],
   inventory: Inventory | undefined,
-  redact: Redact,
-): Promise<ComponentError[]> {
+): Promise<Listed> {
   const isApiDown = failed.some(isApiCheck)
   const relevant = failed.filter((check) => machineChecks.test(check.name))
   if (!isApiDown && relevant.length === 0) return []
-  // Observing hosts would wait for unreachable ones.
-  const machines: readonly { id: string; role: string; state: string }[] =
-    inventory?.machines ??
-    declaration.cluster.spec.hosts?.map(({ name: id, role }) => ({ id, role, state: 'running' })) ??
-    (await within(timeoutMs, cloud.observe(name))).machines
   const isNamed = (id: string): boolean => relevant.some((check) => mentions(check, id))
   // The etcd checks may name members instead of machines.
   const needsMasters = isApiDown || relevant.some((check) => check.name.startsWith('etcd'))
-  const chosen = machines
+  return (inventory?.machines ?? (await machinesOf(cluster)))
     .filter(
       ({ id, role, state }) => state === 'running' && (isNamed(id) || (needsMasters && role !== 'node')),
     )
     .toSorted((one, other) => Number(one.role === 'node') - Number(other.role === 'node'))
-  async function read(id: string): Promise<ComponentError[]> {
-    const { stdout } = await (await cloud.host(id)).run(['sh', '-c', errorsScript()], { timeoutMs })
-    return errorsIn(id, redact(stdout)).filter(
-      ({ state }) => state !== logsErrors || isApiDown || isNamed(id),
+    .slice(0, max.machines)
+}
+
+/** Diagnoses the masters and spares of a declared cluster. */
+export async function diagnoseCluster(operation: Operation, cluster: Cluster): Promise<Diagnosed> {
+  const masters = (await machinesOf(cluster)).filter(
+    ({ role, state }) => role !== 'node' && state === 'running',
+  )
+  return diagnoseMachines(cluster, masters, await knownSecrets(operation, cluster))
+}
+
+/** Each of these logs errors while an earlier one is down. */
+const dependencyOrder = ['etcd', 'etcd-main', 'kube-apiserver', 'kubelet']
+
+/** The crashing components, or else the most likely cause among recent errors. Pure. */
+function errorsOn({ name: node, runtime, kubelet, pods }: HostFacts): ComponentError[] {
+  const all = [runtime, kubelet, ...pods]
+  const crashes = all.flatMap(({ name: component, crash }) =>
+    crash ? { component, node, state: 'is crashing', error: crash } : [],
+  )
+  if (crashes.length > 0) return crashes
+  return dependencyOrder
+    .flatMap(
+      (component) =>
+        all
+          .find(({ name }) => name === component)
+          ?.errors.slice(-1)
+          .map((error) => ({ component, node, state: logsErrors, error })) ?? [],
     )
-  }
-  // Other checks report an unreachable machine.
-  const found = chosen.slice(0, max.machines).map(({ id }) => within(2 * timeoutMs, read(id)).catch(() => []))
-  return (await Promise.all(found)).flat()
+    .slice(0, 1)
+}
+
+/**
+ * Warns about what the next reboot of an existing host would break. Other machines get new files when they boot.
+ * @param isQuick leaves out the workers
+ */
+export async function checkNextBoot(
+  { name, cloud, declaration }: Cluster,
+  results: readonly CheckResult[],
+  isQuick: boolean,
+): Promise<CheckResult[]> {
+  if (results.some((check) => isApiCheck(check) && !check.ok)) return []
+  // A host that is down is reported already, and would hold up the command.
+  const isDown = (host: string): boolean =>
+    results.some(
+      (check) =>
+        /^(masters|workers)-ready$/.test(check.name) && (!check.ok || check.note) && mentions(check, host),
+    )
+  const names = (declaration.cluster.spec.hosts ?? []).flatMap((host) =>
+    (isQuick && host.role === 'node') || isDown(host.name) ? [] : host.name,
+  )
+  if (names.length === 0) return []
+  const found = await readBootFindings(name, await Promise.all(names.map((one) => cloud.host(one))))
+  const problems = found.flatMap((one, at) =>
+    typeof one === 'string'
+      ? `${names[at]} could not be examined`
+      : one.map((finding) => `after a reboot, ${oneLine(finding)}`),
+  )
+  const outcome =
+    problems.length > 0
+      ? warned(firstOf(problems, max.shown).join('; '))
+      : passed(firstOf(names, max.shown).join(', '))
+  return [{ name: 'next-boot', title: 'Hosts would survive a reboot', ...outcome }]
 }
 
 /** The pods of kube-system, of these namespaces, and of any pod network's namespace. */

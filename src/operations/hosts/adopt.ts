@@ -1,4 +1,5 @@
-import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
+import type { ErrorCode } from '../../base/error-codes.ts'
+import { HoldfastError, hasCode, InvalidInputError, messageOf } from '../../base/errors.ts'
 import { asStep, warn } from '../../base/events.ts'
 import { printable } from '../../base/printable.ts'
 import { connectTo, unreachableHostCache } from '../../clouds/ssh.ts'
@@ -25,6 +26,7 @@ import { type FoundSpec, findSpec } from '../../control-plane/kubeadm/revisions/
 import { legacyRevision } from '../../control-plane/kubeadm/revisions/legacy.ts'
 import { resetSpec } from '../../control-plane/kubeadm/revisions/sync.ts'
 import { untilReady } from '../../control-plane/kubeadm/steps/step-context.ts'
+import { describeDiagnosis } from '../../core/diagnosis/text.ts'
 import type { HostNode } from '../../core/plan/host-node.ts'
 import type { Node } from '../../kube/api/objects.ts'
 import { listNodes } from '../../kube/kubeadm/nodes.ts'
@@ -34,6 +36,7 @@ import { writeCluster } from '../../spec/write.ts'
 import { tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { checkWritable } from '../../state/store/open.ts'
+import { diagnoseHost } from '../diagnosis/diagnose.ts'
 import type { Operation } from '../operation.ts'
 import { saveUnapplied } from './sync.ts'
 
@@ -57,6 +60,8 @@ export interface Adopted {
   })[]
   /** Why the API could not be used. The cluster's own spec was adopted as it is. */
   apiError?: string
+  /** The text of `host diagnose` in that case. */
+  diagnosis?: string | undefined
 }
 
 interface Adoption {
@@ -71,6 +76,23 @@ interface Adoption {
  * @throws InvalidInputError with everything that keeps Holdfast from managing it. Nothing is recorded in that case.
  */
 export async function adoptCluster(operation: Operation, options: AdoptOptions): Promise<Adopted> {
+  try {
+    return await adopt(operation, options)
+  } catch (error) {
+    // A manifest that cannot be parsed has no code.
+    const own = error instanceof HoldfastError ? error : undefined
+    const mayBeDown = !own || hasCode(own, 'no-master', 'certificates-expired', 'cluster-not-supported')
+    const diagnosis = mayBeDown ? await whyDown(operation, options, options.cluster) : undefined
+    if (!diagnosis) throw error
+    if (own && own.code !== 'no-master')
+      throw new HoldfastError(own.code as ErrorCode, `${own.message}\n${diagnosis}`, { remedy: own.remedy })
+    throw new HoldfastError('no-master', diagnosis, {
+      remedy: 'Nothing was changed. Adopt the cluster once its API is up.',
+    })
+  }
+}
+
+async function adopt(operation: Operation, options: AdoptOptions): Promise<Adopted> {
   const { address, ssh, addresses: given = {} } = options
   const { store } = operation
   await checkWritable(store)
@@ -94,10 +116,21 @@ export async function adoptCluster(operation: Operation, options: AdoptOptions):
     nodes = await openAccess(cluster, masters, connecting).readApi(listNodes)
   } catch (error) {
     if (!stored) throw error
+    const diagnosis = await whyDown(connecting, options, cluster)
     const server = facts.servers['admin.conf'] ?? facts.servers['kubelet.conf'] ?? ''
-    return { ...(await adoptSpec(adoption, stored)), server, apiError: messageOf(error) }
+    return { ...(await adoptSpec(adoption, stored)), server, apiError: messageOf(error), diagnosis }
   }
   return adoptNodes(adoption, nodes, stored)
+}
+
+/** Undefined if the API is up, or the diagnosis fails. */
+async function whyDown(
+  operation: Operation,
+  { address, ssh }: AdoptOptions,
+  cluster?: string,
+): Promise<string | undefined> {
+  const found = await diagnoseHost({ address, ssh, cluster }, operation).catch(() => undefined)
+  return found?.causes.length && !found.isApiUp ? describeDiagnosis(found, found.facts).join('\n') : undefined
 }
 
 async function adoptSpec(adoption: Adoption, stored: FoundSpec): Promise<Omit<Adopted, 'server'>> {

@@ -1,4 +1,4 @@
-import { HoldfastError, interrupted, messageOf, type Problem, warning } from '../../base/errors.ts'
+import { error, HoldfastError, interrupted, messageOf, type Problem, warning } from '../../base/errors.ts'
 import { hostsAtOnce, mapLimit } from '../../base/pool.ts'
 import { untilClear } from '../../base/until.ts'
 import { splitBrainProblems } from '../../control-plane/kubeadm/checks/split-brain.ts'
@@ -11,6 +11,7 @@ import { rebootHost } from '../../control-plane/kubeadm/reboot/reboot-host.ts'
 import { readTurns, type Turns } from '../../control-plane/kubeadm/reboot/record.ts'
 import { continueHint } from '../../control-plane/kubeadm/reboot/until-back.ts'
 import type { StepContext } from '../../control-plane/kubeadm/steps/step-context.ts'
+import type { HostNode } from '../../core/plan/host-node.ts'
 import type { MaxUnavailable } from '../../core/plan/max-unavailable.ts'
 import { simulateQuorum } from '../../core/plan/quorum-line.ts'
 import { planReboots, type RebootPlan, whyHalt } from '../../core/plan/reboot.ts'
@@ -19,6 +20,7 @@ import { hostsOf } from '../../spec/host-roles.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { ShownChange } from '../cluster/change.ts'
 import { throwOnProblems } from '../cluster/create.ts'
+import { readBootFindings } from '../diagnosis/diagnose.ts'
 import { journalled } from '../journal.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
 import { machineNotFound } from '../machines/machines.ts'
@@ -32,6 +34,8 @@ export interface RebootOptions {
   patch: string | undefined
   /** Reboots only hosts whose packages need it after the patch. */
   ifNeeded: boolean
+  /** Reboots a host although that is expected to break it. */
+  force: boolean
   maxUnavailable: MaxUnavailable | undefined
   /** For each host. Default: 15 minutes. */
   backWithinMs: number | undefined
@@ -102,12 +106,52 @@ async function planRun(operation: Operation, cluster: string, options: RebootOpt
     ifNeeded,
     maxUnavailable,
   })
+  const due = observed.nodes.filter(
+    ({ name, unreachable }) =>
+      !unreachable && nodesOf(plan.steps).includes(name) && !turns.at('rebooting').includes(name),
+  )
   const problems = [
     ...(finished.length > 0 ? [resumeWarning(finished)] : []),
     ...(await splitBrainProblems(context, observed)),
     ...plan.problems,
+    // A patch may be the fix, so the check after it decides.
+    ...(await bootProblems(context, due, options.force || patch !== undefined)),
   ]
   return { ...plan, problems, context, observed, turns }
+}
+
+/** What the reboot of each host would break. */
+async function bootProblems(
+  { cluster, hostOf }: StepContext,
+  nodes: readonly HostNode[],
+  isAllowed: boolean,
+): Promise<Problem[]> {
+  const found = await readBootFindings(
+    cluster.metadata.name,
+    nodes.map(({ name, internalIp }) => hostOf(name, internalIp)),
+  )
+  return nodes.flatMap(({ name }, at) => {
+    const own = found[at] ?? []
+    const problem = isAllowed ? warning : error
+    if (typeof own === 'string')
+      return problem(
+        `nodes.${name}`,
+        `Cannot tell whether ${name} would survive a reboot: ${own}`,
+        'Try again, or add --force.',
+      )
+    return own.map(({ problem: what, evidence, fix }) =>
+      problem(
+        `nodes.${name}`,
+        `After a reboot, ${what}`,
+        [
+          ...evidence,
+          fix.advice,
+          ...(fix.commands.length > 0 ? [`On ${name}, run \`${fix.commands.join('; ')}\`.`] : []),
+          ...(isAllowed ? [] : ['To reboot it anyway, add --force.']),
+        ].join(' '),
+      ),
+    )
+  })
 }
 
 /** Excludes unreachable hosts. */
@@ -139,7 +183,7 @@ const nodesOf = (steps: readonly PlanStep[]): string[] =>
 async function runReboots(
   operation: Operation,
   run: Run,
-  { patch, ifNeeded, drain, backWithinMs = defaultBackWithinMs }: RebootOptions,
+  { patch, ifNeeded, force, drain, backWithinMs = defaultBackWithinMs }: RebootOptions,
   checkLock: () => Promise<void>,
 ): Promise<void> {
   const { context, observed, steps, turns } = run
@@ -156,6 +200,11 @@ async function runReboots(
         ...context,
         ...own,
         untilSafe: (timeoutMs = graceMs) => untilSafe(batch, timeoutMs, progress),
+        refuseUnbootable: async () =>
+          throwOnProblems(
+            await bootProblems(context, [node], force),
+            `${node.name} was patched and is still cordoned, but was not rebooted`,
+          ),
         warn: (message) => operation.report({ type: 'warning', message }),
       },
       observed,

@@ -30,7 +30,8 @@ export interface Outage {
 const controllers = ['kube-scheduler', 'kube-controller-manager']
 const controlPlane = ['etcd', 'kube-apiserver', ...controllers]
 
-const onEach = (hosts: TestHost[], script: string) => Promise.all(hosts.map((host) => sh(host, script)))
+export const onEach = (hosts: TestHost[], script: string) =>
+  Promise.all(hosts.map((host) => sh(host, script)))
 const hostsOf = ({ masters, spare }: Site): TestHost[] => (spare ? [...masters, spare] : masters)
 const majorityOf = ({ masters }: Site): TestHost[] => masters.slice(0, Math.floor(masters.length / 2) + 1)
 
@@ -42,7 +43,7 @@ const setFlag = (master: TestHost, component: string, flag: string, isOn: boolea
     main.command = [...main.command.filter((word) => word !== flag), ...(isOn ? [flag] : [])]
   })
 
-const setKubeletFlag = (hosts: TestHost[], flag: string) =>
+export const setKubeletFlag = (hosts: TestHost[], flag: string) =>
   onEach(
     hosts,
     `cp /etc/default/kubelet /root/kubelet.before; sed -i 's/$/ ${flag}/' /etc/default/kubelet; systemctl restart kubelet`,

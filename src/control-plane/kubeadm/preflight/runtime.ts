@@ -30,14 +30,16 @@ interface Containerd {
 }
 
 /** Registry tables may contain passwords, so only these lines of the configuration leave the host. */
+export const containerdSettings =
+  '^ *(\\[.*\\.runtimes\\.|(bin_dirs?|sandbox|sandbox_image|default_runtime_name|runtime_type|[Ss]ystemdCgroup) = )'
+
 const script = `${printing}
 text cgroups "$(stat --file-system --format=%T /sys/fs/cgroup)"
 for unit in kubelet containerd crio; do
   text "enabled:$unit" "$(systemctl is-enabled $unit 2>/dev/null)"
   text "active:$unit" "$(systemctl is-active $unit)"
 done
-dump=$(containerd config dump 2>/dev/null |
-  grep -E '^ *(\\[.*\\.runtimes\\.|(bin_dirs?|sandbox|sandbox_image|default_runtime_name|runtime_type|SystemdCgroup) = )' | grep -v image-verifier)
+dump=$(containerd config dump 2>/dev/null | grep -E '${containerdSettings}' | grep -v image-verifier)
 text dump "$dump"
 text version "$(containerd --version 2>/dev/null)"
 text plugins "$(ls $(echo "$dump" | grep bin_dir | grep -oE "/[^\\"']+") /dev/null 2>/dev/null)"
@@ -47,11 +49,8 @@ text images "$(timeout 10 ctr --namespace=k8s.io images list --quiet 2>/dev/null
 export const readRuntime = async (host: Host): Promise<Runtime> =>
   parseRuntime((await host.run(['sh', '-c', script])).stdout)
 
-export function parseRuntime(output: string): Runtime {
-  const printed = parsePrinted(output)
-  const lines = (name: string): string[] => (printed.get(name) ?? '').split('\n').filter(Boolean)
-  const isActive = (unit: string): boolean => printed.get(`active:${unit}`) === 'active'
-  const dump = printed.get('dump') ?? ''
+/** @param dump the lines of `containerdSettings` */
+export function containerdIn(dump: string, version: string): Omit<Containerd, 'plugins' | 'images'> {
   const values = (key: string): string[] =>
     [...dump.matchAll(new RegExp(`^ *(?:${key}) = (.*)`, 'gm'))].flatMap(
       ([, value]) => value?.match(/[^\s"'[\],]+/g) ?? [],
@@ -62,13 +61,22 @@ export function parseRuntime(output: string): Runtime {
       .replaceAll(/["']/g, '')
       .split(/^ *\[/m)
       .find((one) => one.includes(`.runtimes.${name}${end}]`)) ?? ''
-  const containerd: Containerd = {
-    driver: table('.options').includes('SystemdCgroup = true') ? 'systemd' : 'cgroupfs',
+  return {
+    driver: /[Ss]ystemdCgroup = true/.test(table('.options')) ? 'systemd' : 'cgroupfs',
     lacksType: /runtime_type = $/m.test(table('')),
-    tellsDriver: !/ v?1\.\d+\.\d+/.test(printed.get('version') ?? ''),
+    tellsDriver: !/ v?1\.\d+\.\d+/.test(version),
     pluginFolders: values('bin_dirs?'),
-    plugins: lines('plugins'),
     sandboxImage: values('sandbox|sandbox_image')[0] ?? '',
+  }
+}
+
+export function parseRuntime(output: string): Runtime {
+  const printed = parsePrinted(output)
+  const lines = (name: string): string[] => (printed.get(name) ?? '').split('\n').filter(Boolean)
+  const isActive = (unit: string): boolean => printed.get(`active:${unit}`) === 'active'
+  const containerd: Containerd = {
+    ...containerdIn(printed.get('dump') ?? '', printed.get('version') ?? ''),
+    plugins: lines('plugins'),
     images: lines('images'),
   }
   return {

@@ -30,6 +30,8 @@ export interface RebootContext extends StepContext {
    * @throws HoldfastError `cluster-incomplete`
    */
   untilSafe(timeoutMs?: number): Promise<RebootObservation>
+  /** @throws InvalidInputError if the host would not work after a reboot */
+  refuseUnbootable(): Promise<void>
   warn(message: string): void
 }
 
@@ -51,6 +53,7 @@ export async function rebootHost(
     if (planned.nodes.length > 1) await drain(context, node.name)
     if (patch !== undefined && stage !== 'rebooting') await patchHost(context, one, patch)
     const isNeeded = !context.ifNeeded || (await isRebootRequired(one.host))
+    if (isNeeded && patch !== undefined) await context.refuseUnbootable()
     await (isNeeded ? reboot(context, one) : untilBack(context, one, { timeoutMs }))
   }
   await uncordonHosts(context, [node.name])

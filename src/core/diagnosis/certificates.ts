@@ -1,0 +1,166 @@
+import { andList, truncated } from '../../spec/nearest.ts'
+import { type Certificate, controlPlane, type Facts, type HostFacts } from './facts.ts'
+import { type Fault, type Fix, moveAside, type Rule, restartKubelet, restartPods, sudo } from './finding.ts'
+import { writeKubeconfig } from './kubeadm.ts'
+
+/** Faults of certificates, and of the clock that they are checked against. */
+
+const maxSkewSeconds = 300
+
+const isValidAt = ({ validFrom, validTo }: Certificate, time: string): boolean =>
+  validFrom <= time && time <= validTo
+
+/** The host is wrong, unless it follows a time server and its certificates agree with it. */
+const isClockOff = (host: HostFacts, { now }: Facts): boolean =>
+  Math.abs(host.clockSkewSeconds) > maxSkewSeconds &&
+  (!host.hasTimeService ||
+    host.certificates.some((one) => isValidAt(one, now) && !isValidAt(one, host.clock)))
+
+/** Without another clock to compare with, a CA from the future is the evidence. */
+const precedesCa = ({ certificates, clock }: HostFacts): boolean =>
+  certificates.some(({ name, validFrom }) => name === 'ca' && clock < validFrom)
+
+const shown = (time: string): string => `${time.slice(0, 16).replace('T', ' ')} UTC`
+
+const clock: Rule = (host, facts) => {
+  const isOff = isClockOff(host, facts)
+  if (!isOff && !precedesCa(host)) return undefined
+  const isHarmful = host.certificates.some((one) => !isValidAt(one, host.clock))
+  return {
+    id: 'clock',
+    link: isHarmful ? 'host' : 'endpoint',
+    when: 'now',
+    problem: `the clock of ${host.name} is wrong`,
+    evidence: [
+      `It shows ${shown(host.clock)}, ${isOff ? `and this computer's shows ${shown(facts.now)}` : "which is before the cluster's CA was issued"}.`,
+      ...(isHarmful ? ['That makes its certificates look invalid. Do not renew them under this clock.'] : []),
+    ],
+    fix: {
+      advice: 'Set the clock, and keep it synchronized.',
+      commands: [
+        ...(isOff ? [sudo('date', '--utc', `--set=${facts.now}`)] : []),
+        sudo('timedatectl', 'set-ntp', 'true'),
+        ...(isHarmful ? [restartKubelet] : []),
+      ],
+    },
+  }
+}
+
+function invalidOn(host: HostFacts, facts: Facts, isOfKind: (name: string) => boolean) {
+  const time = isClockOff(host, facts) ? facts.now : host.clock
+  const isUnknown = time === host.clock && precedesCa(host)
+  const invalid = isUnknown
+    ? []
+    : host.certificates.filter((one) => isOfKind(one.name) && !isValidAt(one, time))
+  const [first] = invalid
+  if (!first) return undefined
+  const hasExpired = first.validTo < time
+  const files = andList(
+    truncated(
+      invalid.map(({ file }) => file),
+      4,
+    ),
+  )
+  return {
+    invalid,
+    hasExpired,
+    evidence: [
+      hasExpired
+        ? `${files} expired on ${shown(first.validTo)}.`
+        : `${files}: valid only from ${shown(first.validFrom)}.`,
+      ...(host.hasTimeService
+        ? []
+        : [`Check that the host's clock is right. It shows ${shown(host.clock)}.`]),
+    ],
+  }
+}
+
+const keyOf = ({ authority }: Certificate): string => authority.replace(/crt$/, 'key')
+
+const authorities: Rule = (host, facts) => {
+  const found = invalidOn(host, facts, (name) => name === 'ca')
+  if (!found) return undefined
+  return {
+    id: 'ca-expired',
+    link: 'host',
+    when: 'now',
+    problem: `a CA on ${host.name} has expired`,
+    evidence: found.evidence,
+    fix: {
+      advice:
+        'Sign each CA again with its own key and subject, copy it to every node and kubeconfig, and then renew the other certificates. Do not create a new CA. `kubeadm certs renew` alone does not help.',
+      commands: [],
+    },
+  }
+}
+
+/** Nothing that runs reads these. */
+const unused = ['ca', 'kubelet', 'super-admin.conf', 'etcd-healthcheck-client']
+
+const ofControlPlane: Rule = (host, facts) => {
+  const found = invalidOn(host, facts, (name) => !unused.includes(name))
+  if (!found) return undefined
+  const { invalid, hasExpired, evidence } = found
+  const isOnlyAdmin = invalid.every(({ name }) => name === 'admin.conf')
+  const offline = [...new Set(invalid.map(keyOf))].filter((key) => !host.files.includes(key))
+  const restart = isOnlyAdmin ? [] : [restartPods(...controlPlane), restartKubelet]
+  return {
+    id: hasExpired ? 'certificates-expired' : 'certificates-not-yet-valid',
+    link: isOnlyAdmin ? 'endpoint' : 'host',
+    when: 'now',
+    problem: `certificates on ${host.name} ${hasExpired ? 'have expired' : 'are not valid yet'}`,
+    evidence,
+    fix: {
+      advice: `${offline.length > 0 ? `Put ${andList(offline)} into /etc/kubernetes first. ` : ''}Renew them, then copy /etc/kubernetes/admin.conf to wherever you use it.`,
+      commands: [
+        sudo('cp', '-a', '--backup=t', '-T', '/etc/kubernetes', '/etc/kubernetes.before-fix'),
+        sudo('kubeadm', 'certs', 'renew', isOnlyAdmin ? 'admin.conf' : 'all'),
+        ...restart,
+      ],
+    },
+  }
+}
+
+const rotated = '/var/lib/kubelet/pki/kubelet-client-current.pem'
+
+/** Source: "Kubelet client certificate rotation fails" in kubeadm's troubleshooting guide. */
+function kubeletFix(host: HostFacts): Fix {
+  if (!host.files.includes('pki/ca.key'))
+    return {
+      advice: `On a master, run \`kubeadm kubeconfig user --org system:nodes --client-name system:node:${host.name}\`. Save its output here as /etc/kubernetes/kubelet.conf, remove ${rotated}, and restart the kubelet.`,
+      commands: [],
+    }
+  return {
+    advice: 'Issue a new one. The last command makes the kubelet use the certificates that it renews itself.',
+    commands: [
+      ...(host.files.includes('kubelet.conf') ? [moveAside('/etc/kubernetes/kubelet.conf')] : []),
+      sudo('rm', '-f', rotated),
+      writeKubeconfig(host, 'kubelet'),
+      restartKubelet,
+      `${sudo('timeout', '300', 'sh', '-c', `until [ -e ${rotated} ]; do sleep 1; done`)} && ${sudo('sed', '-i', '-E', `s#(client-(certificate|key))-data:.*#\\1: ${rotated}#`, '/etc/kubernetes/kubelet.conf')}`,
+    ],
+  }
+}
+
+/** It comes after the control plane's fix, because the kubelet needs the API to renew it. */
+const ofKubelet: Rule = (host, facts): Fault | undefined => {
+  const found = invalidOn(host, facts, (name) => name === 'kubelet')
+  const missing = host.kubelet.missingCertificate
+  if (!found && !missing) return undefined
+  const why = found ? (found.hasExpired ? 'has expired' : 'is not valid yet') : 'is missing'
+  return {
+    id: 'kubelet-certificate',
+    link: 'kubelet',
+    when: found ? 'now' : 'start',
+    problem: `the kubelet on ${host.name} cannot start: its client certificate ${why}`,
+    evidence: [
+      ...(found?.evidence ?? [`${missing} is missing or empty.`]),
+      ...(host.kubelet.crash.includes('bootstrap-kubelet.conf')
+        ? ['The kubelet blames bootstrap-kubelet.conf, which is not the cause.']
+        : []),
+    ],
+    fix: kubeletFix(host),
+  }
+}
+
+export const certificateRules: Rule[] = [clock, authorities, ofControlPlane, ofKubelet]

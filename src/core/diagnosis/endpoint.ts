@@ -1,0 +1,121 @@
+import { andList } from '../../spec/nearest.ts'
+import { firewallFix } from './etcd.ts'
+import type { Endpoint, Facts, HostFacts } from './facts.ts'
+import { edit, type Fault, type Fix, quoted, type Rule, replace, shellWord, sudo } from './finding.ts'
+import { hostAt, podOf, servesApi } from './links.ts'
+
+/** Faults between a client and an apiserver that works. */
+
+type Cause = Pick<Fault, 'id' | 'fix'> & { why: string; evidence?: string[] }
+
+const addressOf = (master: HostFacts): string => master.apiserver?.advertiseAddress ?? ''
+
+function unresolved(host: HostFacts, { host: name }: Endpoint, master: HostFacts): Cause {
+  return {
+    id: 'endpoint-name',
+    why: `${host.name} cannot resolve its name`,
+    fix: {
+      advice: `Restore its DNS record. Until then, point it at ${master.name} on each node.`,
+      commands: [`echo ${shellWord(`${addressOf(master)} ${name}`)} | sudo tee -a /etc/hosts`],
+    },
+  }
+}
+
+const balancers = ['keepalived', 'haproxy', 'nginx', 'holdfast-balancer', 'holdfast-gateway']
+
+const enable = (units: readonly string[]): string => sudo('systemctl', 'enable', '--now', ...units)
+
+/** @param isPlausible the endpoint needs a load balancer. Otherwise a unit that is not enabled was never in use. */
+function stoppedBalancer({ name, otherUnits }: HostFacts, isPlausible: boolean): Cause | undefined {
+  const units = otherUnits
+    .filter((unit) => balancers.includes(unit.name) && unit.state !== 'running')
+    .flatMap((unit) => (unit.startsAtBoot || (isPlausible && !unit.isMasked) ? unit.name : []))
+  if (units.length === 0) return undefined
+  const fix = { advice: 'Start it.', commands: [enable(units)] }
+  return { id: 'balancer-stopped', why: `${andList(units)} on ${name} is not running`, fix }
+}
+
+const disabledBalancer: Rule = ({ name, otherUnits, listeners, endpoint }) => {
+  const serves = (unit: string): boolean =>
+    unit === 'keepalived' ||
+    listeners.some((one) => one.unit === `${unit}.service` && one.port === endpoint?.port)
+  const units = otherUnits.flatMap((unit) =>
+    unit.state === 'running' && !unit.startsAtBoot && serves(unit.name) ? unit.name : [],
+  )
+  if (units.length === 0) return undefined
+  return {
+    id: 'balancer-disabled',
+    link: 'endpoint',
+    when: 'boot',
+    problem: `${andList(units)} on ${name} does not start`,
+    evidence: ['It runs now, but its unit is not enabled.'],
+    fix: { advice: 'Enable it.', commands: [enable(units)] },
+  }
+}
+
+function unheld(host: HostFacts, address: string, facts: Facts): Cause {
+  const errors = facts.hosts.flatMap(({ name, pods }) =>
+    pods
+      .filter((pod) => pod.name.includes('vip'))
+      .flatMap((pod) => quoted(`${pod.name} on ${name}`, pod.startError || pod.crash || pod.errors.at(-1))),
+  )
+  const hasVip =
+    host.pods.some(({ name }) => name.includes('vip')) ||
+    host.otherUnits.some(({ name }) => name === 'keepalived')
+  // Two hosts must never have the same address.
+  const takesVip = hasVip && host === facts.hosts.find(servesApi)
+  const fix: Fix = {
+    advice: `Repair the load balancer, or whatever holds ${address}.${takesVip ? ` Until then, ${host.name} can take the address. Remove it there afterwards.` : ''}`,
+    commands: takesVip ? [sudo('ip', 'address', 'add', `${address}/32`, 'dev', host.device ?? 'lo')] : [],
+  }
+  return { id: 'endpoint-down', why: `no examined host has ${address}`, evidence: errors, fix }
+}
+
+function causeOf(host: HostFacts, endpoint: Endpoint, master: HostFacts, facts: Facts): Cause | undefined {
+  const { addresses, port, kubeconfig, error = '' } = endpoint
+  if (addresses?.length === 0) return unresolved(host, endpoint, master)
+  const [address = ''] = addresses ?? []
+  const holder = address.startsWith('127.') ? host : hostAt(facts, address)
+  const isRefused = !/x509|tls:|logged in|Unauthorized|readyz|\[-\]/.test(error)
+  if (!isRefused) return undefined
+  const stopped = stoppedBalancer(holder ?? host, !holder || port !== podOf(master, 'kube-apiserver')?.port)
+  if (stopped || !holder) return stopped ?? unheld(host, address, facts)
+  if (!servesApi(holder)) return undefined
+  const own = podOf(holder, 'kube-apiserver')?.port
+  if (holder.listeners.some((one) => one.port === port))
+    return {
+      id: 'endpoint-blocked',
+      why: `something blocks the way to ${holder.name}`,
+      fix: firewallFix(holder, String(port)),
+    }
+  return {
+    id: 'endpoint-port',
+    why: `the apiserver on ${holder.name} has port ${own}`,
+    fix: {
+      advice: `Start the load balancer on port ${port}, if there was one. Otherwise correct --secure-port, or the kubeconfig.`,
+      commands: endpoint.isPortShared ? [] : edit(kubeconfig, `/ server: /${replace(`:${port}`, `:${own}`)}`),
+    },
+  }
+}
+
+const endpoint: Rule = (host, facts) => {
+  const master = [host, ...facts.hosts].find(servesApi)
+  if (!host.endpoint?.error || !master) return undefined
+  const found = causeOf(host, host.endpoint, master, facts)
+  if (!found) return undefined
+  const { host: name, port, error } = host.endpoint
+  return {
+    id: found.id,
+    link: 'endpoint',
+    when: 'now',
+    problem: `the endpoint ${name}:${port} is unreachable: ${found.why}`,
+    evidence: [
+      `The apiserver on ${master.name} itself is ready.`,
+      `From ${host.name}: ${error}`,
+      ...(found.evidence ?? []),
+    ],
+    fix: found.fix,
+  }
+}
+
+export const endpointRules: Rule[] = [endpoint, disabledBalancer]

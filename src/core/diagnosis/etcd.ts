@@ -1,0 +1,248 @@
+import { andList, counted } from '../../spec/nearest.ts'
+import { majority } from '../quorum/majority.ts'
+import type { Facts, HostFacts } from './facts.ts'
+import { type Fault, type Fix, quoted, type Rule, sudo, withHoldfast } from './finding.ts'
+import { hostAt, isBroken, podOf } from './links.ts'
+
+/** Faults of etcd's data and its cluster. */
+
+/** Sources: bbolt's panics, and server/storage/{backend.go,wal} and raft's log.go in etcd. */
+const damage =
+  /freepages|reachable pages|page \d+|invalid (page|database|freelist)|checksum|crc mismatch|wal(pb)?: |(open|read|repair) WAL|snapshot file doesn't exist|recover v3 backend|open database|tocommit|unexpected (EOF|fault)|assertion failed|out of range|bucket \S+ |index out/i
+
+/** These keep an intact database from opening too. */
+const obstacle = /no space left|read-only file|permission denied|no such file or directory$/i
+
+const damageOn = (host: HostFacts): string | undefined => {
+  const { crash = '' } = podOf(host, 'etcd') ?? {}
+  return damage.test(crash) && !obstacle.test(crash) ? crash : undefined
+}
+
+const hasQuorumWithout = ({ hosts }: Facts, { name }: HostFacts): boolean =>
+  hosts.some((other) => other.name !== name && podOf(other, 'etcd')?.unready === '')
+
+function dataFix(host: HostFacts, facts: Facts): Fix {
+  const keep = `Copy ${host.etcd?.folder} before you try anything else.`
+  if (hasQuorumWithout(facts, host))
+    return {
+      advice: `The other members have the data. Remove this member from etcd, and let it join again with an empty directory. ${keep}`,
+      commands: [],
+    }
+  return {
+    advice: `${keep} Then see which members and backups are left.`,
+    commands: withHoldfast(facts, 'recover'),
+  }
+}
+
+const data: Rule = (host, facts) => {
+  const { etcd, name } = host
+  if (!etcd || etcd.unmounted || !isBroken(host, 'etcd')) return undefined
+  const fault = { link: 'etcd', when: 'now', fix: dataFix(host, facts) } as const
+  const damaged = damageOn(host)
+  if (damaged)
+    return {
+      ...fault,
+      id: 'etcd-damaged',
+      problem: `etcd's data on ${name} is damaged`,
+      evidence: quoted('etcd', damaged),
+    }
+  const removed = podOf(host, 'etcd')?.errors.find((error) => error.includes('permanently removed'))
+  if (removed)
+    return {
+      ...fault,
+      id: 'etcd-removed',
+      problem: `${name} was removed from etcd`,
+      evidence: quoted('etcd', removed),
+    }
+  if ((etcd.hasDatabase && etcd.hasLog) || host.isMachine) return undefined
+  const isGuess = podOf(host, 'etcd')?.manifestError !== undefined || !podOf(host, 'etcd')
+  const lacking = etcd.hasDatabase ? 'write-ahead log' : 'database'
+  return {
+    ...fault,
+    id: 'etcd-data-missing',
+    link: 'host',
+    problem: `etcd's data on ${name} is missing`,
+    evidence: [
+      `${etcd.folder} has no ${lacking}.`,
+      ...(isGuess ? ['Its manifest is unusable, and may have named another directory.'] : []),
+    ],
+  }
+}
+
+const alarm: Rule = (host, facts) => {
+  const alarmOn = (one: HostFacts): string | undefined =>
+    /^ALARM (\w+)/.exec(podOf(one, 'etcd')?.unready ?? '')?.[1]
+  const name = alarmOn(host)
+  if (!name) return undefined
+  const fault = {
+    link: 'etcd' as const,
+    when: 'now' as const,
+    evidence: [`It has raised the ${name} alarm.`],
+  }
+  if (name !== 'NOSPACE')
+    return {
+      ...fault,
+      id: 'etcd-inconsistent',
+      problem: `etcd on ${host.name} has found that its members' data differs`,
+      fix: dataFix(host, facts),
+    }
+  return {
+    ...fault,
+    id: 'etcd-full',
+    problem: `etcd on ${host.name} accepts no writes: its database has reached its quota`,
+    fix: {
+      advice: 'Compact and defragment it. If it stays full, raise --quota-backend-bytes in its manifest.',
+      commands: withHoldfast(facts, 'etcd defrag'),
+    },
+  }
+}
+
+export function firewallFix({ otherUnits }: HostFacts, ports: string): Fix {
+  const runs = (name: string): boolean =>
+    otherUnits.some((unit) => unit.name === name && unit.state === 'running')
+  const commands = runs('firewalld')
+    ? [[], ['--permanent']].map((flags) => sudo('firewall-cmd', ...flags, `--add-port=${ports}/tcp`))
+    : runs('ufw')
+      ? [sudo('ufw', 'allow', `${ports}/tcp`)]
+      : []
+  return { advice: `Allow TCP port ${ports} between the nodes, in each firewall on the way.`, commands }
+}
+
+/** A member that runs, but that another one cannot connect to. */
+const blockedPeer: Rule = (host, facts) => {
+  const sources = facts.hosts.flatMap(({ name, etcd }) =>
+    (etcd?.members ?? []).flatMap(({ address, error }) =>
+      error && hostAt(facts, address) === host ? `From ${name}, port 2380 of ${address} gives: ${error}` : [],
+    ),
+  )
+  if (sources.length === 0 || !podOf(host, 'etcd')?.isRunning) return undefined
+  return {
+    id: 'etcd-unreachable',
+    link: 'etcd',
+    when: 'now',
+    problem: `other members cannot connect to etcd on ${host.name}`,
+    evidence: sources,
+    fix: firewallFix(host, '2380'),
+  }
+}
+
+const quorumFix = (names: string, facts: Facts): Fix => ({
+  advice: `Start ${names}, and the cluster returns by itself. Only if that is impossible, see what a recovery would keep.`,
+  commands: withHoldfast(facts, 'recover'),
+})
+
+/** Members whose hosts could be examined have their own causes. Only the first master that knows of others reports them. */
+const absentMembers: Rule = (host, facts): Fault | undefined => {
+  if (facts.hosts.find(({ etcd }) => etcd?.members) !== host) return undefined
+  const members = host.etcd?.members ?? []
+  const absent = members.filter(({ address, error }) => error && hostAt(facts, address)?.role !== 'master')
+  if (absent.length === 0) return undefined
+  const names = andList(absent.map(({ name, address }) => name || address))
+  const evidence = absent.map(
+    ({ address, error }) => `From ${host.name}, port 2380 of ${address} gives: ${error}`,
+  )
+  const hasQuorum = members.length - absent.length >= majority(members.length)
+  const fault = { link: 'etcd', when: 'now' } as const
+  if (hasQuorum)
+    return {
+      ...fault,
+      link: 'endpoint',
+      id: 'master-down',
+      problem: `etcd on ${names} is down`,
+      evidence,
+      fix: {
+        advice: `Start ${names}, or replace what is lost. Until then, etcd tolerates fewer failures.`,
+        commands: [],
+      },
+    }
+  return {
+    ...fault,
+    id: 'quorum-lost',
+    problem: `etcd has lost quorum: it needs ${names}`,
+    evidence: [
+      `It has ${counted(members.length, 'member')}, and needs ${majority(members.length)} of them.`,
+      ...evidence,
+    ],
+    fix: quorumFix(names, facts),
+  }
+}
+
+/** kubelet kills a member that has no quorum, and then waits for minutes. Only its database then knows the others. */
+const absentPeers: Rule = (host, facts) => {
+  const [pod, peers] = [podOf(host, 'etcd'), host.etcd?.peers ?? []]
+  if (host !== facts.hosts.find(({ etcd }) => etcd) || facts.hosts.some(({ etcd }) => etcd?.members))
+    return undefined
+  if (!pod || pod.unready === '' || pod.crash || pod.startError || isBroken(host, 'kubelet')) return undefined
+  const absent = facts.absent.filter(
+    ({ address, reason }) =>
+      peers.some((peer) => peer.address === address) && /cannot be reached|not a node/.test(reason),
+  )
+  if (absent.length === 0 || peers.length - absent.length >= majority(peers.length)) return undefined
+  const names = andList(absent.map(({ name }) => name))
+  return {
+    id: 'quorum-lost',
+    link: 'etcd',
+    when: 'now',
+    problem: `etcd has probably lost quorum: it needs ${names}`,
+    evidence: [`It logs no error. Its database lists ${names}, which may also be former members.`],
+    fix: quorumFix(names, facts),
+  }
+}
+
+const emptyCluster: Rule = (host) => {
+  const { emptySign, unmounted, folder, isNew } = host.etcd ?? {}
+  if (!emptySign || unmounted || host.isMachine) return undefined
+  return {
+    id: 'cluster-empty',
+    link: 'host',
+    when: 'now',
+    problem: `the cluster on ${host.name} looks empty`,
+    evidence: [
+      `For the kubeadm-config ConfigMap, the API says: ${emptySign}`,
+      isNew
+        ? `${folder} was created since the host booted, so etcd has started without its data.`
+        : 'Either etcd has started without its data, or the permissions of admin.conf were deleted.',
+    ],
+    fix: {
+      advice: `Stop the kubelets of the other nodes, so that their pods keep running. Look for a disk that belongs on ${folder}, and otherwise restore a backup.`,
+      commands: [],
+    },
+  }
+}
+
+const externalEtcd: Rule = (host) => {
+  const pod = podOf(host, 'kube-apiserver')
+  const sign = [pod?.unready, pod?.crash].find((text) =>
+    /etcd|storage factory|creating leases/.test(text ?? ''),
+  )
+  if (host.etcd || host.isMachine || !sign) return undefined
+  return {
+    id: 'external-etcd',
+    link: 'kube-apiserver',
+    when: 'now',
+    problem: `kube-apiserver on ${host.name} cannot use its external etcd`,
+    evidence: [`It uses ${andList(host.apiserver?.etcdServers ?? [])}.`, ...quoted('It', sign)],
+    fix: { advice: 'Check etcd on those hosts, which Holdfast does not examine.', commands: [] },
+  }
+}
+
+export const etcdRules: Rule[] = [
+  data,
+  emptyCluster,
+  alarm,
+  blockedPeer,
+  absentMembers,
+  absentPeers,
+  externalEtcd,
+]
+
+export type DataState = 'intact' | 'damaged' | 'missing' | 'unknown'
+
+/** `intact` means that the files are there, and that etcd has not complained about them. Only etcd can verify them. */
+export function dataStateOf(host: HostFacts): DataState | undefined {
+  const { etcd } = host
+  if (!etcd) return undefined
+  if (etcd.unmounted || etcd.emptySign) return 'unknown'
+  if (damageOn(host) || podOf(host, 'etcd')?.unready === 'ALARM CORRUPT') return 'damaged'
+  return etcd.hasDatabase && etcd.hasLog ? 'intact' : 'missing'
+}

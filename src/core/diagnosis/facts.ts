@@ -1,0 +1,218 @@
+/**
+ * What a diagnosis is based on. Users attach it to bug reports, so it holds no secret. Times are ISO 8601 in UTC, and
+ * compare as strings. A field is undefined if it could not be read.
+ */
+export interface Facts {
+  /** The clock of the computer that asked. */
+  now: string
+  hosts: HostFacts[]
+  /** Masters that could not be examined. */
+  absent: { name: string; address: string; reason: string }[]
+  /** Its name in Holdfast, if it has one. */
+  cluster?: string | undefined
+  /** The command that adopts it otherwise. */
+  adoption?: string | undefined
+}
+
+export interface HostFacts {
+  /** Its node name, or else its host name. */
+  name: string
+  hostname: string
+  /** `none` has no node configuration, as after `kubeadm reset`. A spare counts as a worker. */
+  role: 'master' | 'worker' | 'none'
+  hasKubeadm: boolean
+  /** Another Kubernetes distribution, such as k3s. */
+  distribution?: string | undefined
+  /** A local or AWS machine, whose agent writes its files. */
+  isMachine: boolean
+  /** Components that an operator stopped with Holdfast. */
+  stopped: string[]
+  clock: string
+  /** How far its clock is ahead of `Facts.now`. */
+  clockSkewSeconds: number
+  hasTimeService?: boolean | undefined
+  uptimeSeconds: number
+  cgroupVersion: 1 | 2
+  addresses: string[]
+  /** The interface with the default route. */
+  device?: string | undefined
+  listeners: Listener[]
+  /** Installed firewalls and load balancers. */
+  otherUnits: Unit[]
+  enforcesSelinux: boolean
+  swap: { active: string[]; inFstab: { line: number; source: string }[]; units: string[] }
+  /** The file systems that etcd, kubelet and the runtime write to. */
+  disks: Disk[]
+  runtime: Runtime
+  kubelet: Kubelet
+  pods: Pod[]
+  /** Control plane manifests outside kubelet's directory, newest first. */
+  copies: ManifestCopy[]
+  /** The fingerprint of the cluster's CA. */
+  authority?: string | undefined
+  certificates: Certificate[]
+  /** Which of kubeadm's files exist in /etc/kubernetes, such as `pki/ca.key`. */
+  files: string[]
+  etcd?: Etcd | undefined
+  /** The apiserver's flags that kubeadm needs to write a file again. */
+  apiserver?: { advertiseAddress?: string; serviceCidr?: string; etcdServers: string[] } | undefined
+  endpoint?: Endpoint | undefined
+}
+
+export interface Listener {
+  address: string
+  port: number
+  program: string
+  pid: number
+  /** It was stopped with a signal. */
+  isFrozen: boolean
+  unit?: string | undefined
+}
+
+export interface Unit {
+  name: string
+  state: 'running' | 'crashing' | 'stopped' | 'missing'
+  isMasked: boolean
+  startsAtBoot: boolean
+}
+
+export interface Log {
+  /** Why it exited last. Empty if it has not, or has recovered. */
+  crash: string
+  /** Distinct recent errors, newest last. */
+  errors: string[]
+}
+
+export interface Disk {
+  mountPoint: string
+  paths: string[]
+  freeBytes: number
+  /** Undefined if the file system has no such limit. */
+  freeInodes?: number | undefined
+  isReadOnly: boolean
+  /** Only on a disk that is nearly full. */
+  largest: { path: string; sizeBytes: number }[]
+}
+
+export interface Runtime extends Unit, Log {
+  /** The one that kubelet uses. */
+  socket: string
+  /** The sockets of known runtimes that exist, and that one if it does. */
+  sockets: string[]
+  /** The rest is known only for containerd, from the files that its next start would read. */
+  configFile?: string | undefined
+  startError?: string | undefined
+  disablesCri?: boolean | undefined
+  cgroupDriver?: string | undefined
+  /** Since 2.0, it tells kubelet which cgroup driver to use. */
+  tellsDriver?: boolean | undefined
+  sandboxImage?: string | undefined
+  /** Why the running containerd has no CRI. */
+  criError?: string | undefined
+  /** Only if a pod is not running: its images of the control plane. */
+  images?: string[] | undefined
+}
+
+/** The fields after `isListening` come from the files that its next start would read. */
+export interface Kubelet extends Unit, Log {
+  isListening: boolean
+  program?: string | undefined
+  version?: string | undefined
+  /** Why the binary or its configuration is unusable. */
+  startError?: string | undefined
+  /** The flags that it rejects, each with the file that sets it. */
+  rejectedFlags: { name: string; file?: string | undefined; error: string }[]
+  configFile?: string | undefined
+  hasKubeconfigFlag: boolean
+  failSwapOn?: boolean | undefined
+  cgroupDriver?: string | undefined
+  staticPodPath?: string | undefined
+  /** The file that names the runtime's socket. */
+  socketFile?: string | undefined
+  /** The name under which it would register. */
+  nodeName?: string | undefined
+  /** The file that kubelet.conf refers to, if that has no certificate. */
+  missingCertificate?: string | undefined
+}
+
+export const controlPlane = ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler'] as const
+export type Component = (typeof controlPlane)[number]
+
+/** A static pod. */
+export interface Pod extends Log {
+  name: string
+  /** Undefined for others, such as kube-vip. */
+  component?: Component | undefined
+  file: string
+  /** The time since its manifest changed. */
+  ageSeconds: number
+  /** Why kubelet cannot use the manifest. */
+  manifestError?: string | undefined
+  /** Other files in the directory that declare the same pod differently. */
+  duplicates: string[]
+  image: string
+  /** `line` is set for a flag that has a line to itself. Values are left out, except for paths. */
+  flags: { name: string; line?: number | undefined; path?: string | undefined }[]
+  /** Files and volumes that are missing or empty on the host. */
+  missingFiles: { path: string; flag?: string | undefined }[]
+  /** It listens on its port. Undefined if it has none. */
+  isRunning?: boolean | undefined
+  port?: number | undefined
+  /** Empty if it is ready. */
+  unready?: string | undefined
+  /** Why kubelet cannot start its container. */
+  startError?: string | undefined
+}
+
+export interface ManifestCopy {
+  name: string
+  file: string
+  image: string
+  ageSeconds: number
+}
+
+export interface Certificate {
+  file: string
+  /** Its name in `kubeadm certs renew`, or `kubelet`, or `ca`. */
+  name: string
+  validFrom: string
+  validTo: string
+  /** The file of its CA. */
+  authority: string
+}
+
+export interface Etcd {
+  folder: string
+  hasDatabase: boolean
+  hasLog: boolean
+  /** Its directory was created since the host booted. */
+  isNew: boolean
+  /** What the API says about a ConfigMap that every kubeadm cluster has, if it denies it. */
+  emptySign?: string | undefined
+  /** Where the data should be mounted, and is not. */
+  unmounted?: string | undefined
+  /** /etc/fstab or a unit says how to mount that. */
+  isMountDeclared: boolean
+  /** The mount that holds the data, if nothing would mount it at boot. */
+  manualMount?: { mountPoint: string; source: string; type: string; isBind: boolean } | undefined
+  /** Its own address in its manifest. */
+  address: string
+  clientUrls: string[]
+  /** The voters, according to the running member. `error` says why this host cannot connect to one. */
+  members?: { name: string; address: string; error?: string | undefined }[] | undefined
+  /** Hosts that are or once were members. */
+  peers: { name: string; address: string }[]
+}
+
+/** The server in admin.conf, or else in kubelet.conf. */
+export interface Endpoint {
+  kubeconfig: string
+  host: string
+  port: number
+  /** kubelet.conf has the same port. */
+  isPortShared: boolean
+  /** What `host` resolves to. */
+  addresses?: string[] | undefined
+  /** Empty if it is ready. */
+  error?: string | undefined
+}

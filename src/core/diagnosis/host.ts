@@ -1,0 +1,218 @@
+import { andList } from '../../spec/nearest.ts'
+import type { Disk, HostFacts } from './facts.ts'
+import {
+  ago,
+  edit,
+  type Fault,
+  quoted,
+  type Rule,
+  restartKubelet,
+  restartPods,
+  shellWord,
+  sudo,
+} from './finding.ts'
+import { isBroken, linksOf, podOf } from './links.ts'
+
+/** Faults of the operating system, its disks and its network. */
+
+const messagesOf = ({ runtime, kubelet, pods }: HostFacts): { who: string; message: string }[] =>
+  [...pods, kubelet, runtime].flatMap(({ name, crash, errors }) =>
+    [crash, ...errors.toReversed()].map((message) => ({ who: name, message })),
+  )
+
+function logged(host: HostFacts, pattern: RegExp): string[] {
+  const found = messagesOf(host).find(({ message }) => pattern.test(message))
+  return quoted(found?.who ?? '', found?.message)
+}
+
+const megabytes = (bytes: number): string => `${Math.floor(bytes / 1e6)} MB`
+
+/** etcd allocates each log file in advance. */
+export const minFreeBytes = 64e6
+
+export const isFull = ({ freeBytes, freeInodes = 1 }: Pick<Disk, 'freeBytes' | 'freeInodes'>): boolean =>
+  freeBytes < minFreeBytes || freeInodes === 0
+
+/** Databases keep data in /var/log too, and the law may require audit logs. */
+const isLog = (path: string): boolean =>
+  /^\/var\/log\/(syslog|messages|[\w-]+\.log)[-.\d]*$/.test(path) && !path.includes('audit')
+
+function fullDisk(host: HostFacts, disk: Disk): Fault {
+  const { mountPoint, paths, freeBytes, freeInodes, largest } = disk
+  const logs = largest.filter(({ path }) => isLog(path))
+  const sizes = largest.map(({ path, sizeBytes }) => `${path} (${megabytes(sizeBytes)})`)
+  return {
+    id: 'disk-full',
+    link: 'host',
+    when: 'now',
+    problem: `${mountPoint} on ${host.name} is full`,
+    evidence: [
+      `It holds ${andList(paths)}, and has ${freeInodes === 0 ? 'no free inodes' : `${megabytes(freeBytes)} left`}.`,
+      ...(sizes.length > 0 ? [`Its largest files are ${andList(sizes)}.`] : []),
+      ...logged(host, /no space left/i),
+    ],
+    fix: {
+      advice: `Free some space or grow the disk, but delete nothing in etcd's directory.${logs.length > 0 ? ' This empties the largest logs.' : ''}`,
+      commands:
+        logs.length > 0
+          ? [sudo('truncate', '--size=0', ...logs.map(({ path }) => path)), restartKubelet]
+          : [
+              `${sudo('du', '-xh', freeInodes === 0 ? '--inodes' : '--all', '--max-depth=3', mountPoint)} | sort -h | tail`,
+            ],
+    },
+  }
+}
+
+const readOnlyDisk = (host: HostFacts, { mountPoint, paths }: Disk): Fault => ({
+  id: 'disk-read-only',
+  link: 'host',
+  when: 'now',
+  problem: `${mountPoint} on ${host.name} is read-only`,
+  evidence: [`It holds ${andList(paths)}.`, ...logged(host, /read-only file system/i)],
+  fix: {
+    advice: 'If `sudo dmesg` shows I/O errors, copy the data and check the disk first. Then remount it.',
+    commands: [sudo('mount', '-o', 'remount,rw', mountPoint), restartKubelet],
+  },
+})
+
+const disks: Rule = (host) =>
+  host.disks.flatMap((disk) =>
+    disk.isReadOnly ? readOnlyDisk(host, disk) : isFull(disk) ? fullDisk(host, disk) : [],
+  )
+
+/** A first master bootstraps an empty cluster beneath the mount point, so this counts even if everything runs. */
+const unmountedDisk: Rule = (host) => {
+  const { unmounted, hasLog, isNew, folder, isMountDeclared } = host.etcd ?? {}
+  if (!unmounted) return undefined
+  const isRunning = podOf(host, 'etcd')?.isRunning
+  // The cluster may have lived there for months, and the disk be the stale copy.
+  const isInDoubt = hasLog && !isNew
+  const stop = [sudo('systemctl', 'stop', 'kubelet'), restartPods('etcd', 'kube-apiserver')]
+  return {
+    id: 'disk-unmounted',
+    link: 'host',
+    when: 'now',
+    problem: `etcd's disk on ${host.name} is not mounted`,
+    evidence: [
+      `Nothing is mounted on ${unmounted}, and the host booted ${ago(host.uptimeSeconds)}.`,
+      ...(hasLog
+        ? [`${folder} has data beneath the mount point, from ${isNew ? 'this' : 'an earlier'} boot.`]
+        : []),
+    ],
+    fix: {
+      advice: isInDoubt
+        ? `Find out which copy is current. Then mount the disk with etcd stopped, or remove ${unmounted} from /etc/fstab.`
+        : `Attach the disk if it is missing, and mount it on ${unmounted}.${hasLog ? ' That hides whatever was written without it.' : ''}`,
+      commands:
+        isMountDeclared && !isInDoubt
+          ? [...(isRunning ? stop : []), `${sudo('systemctl', 'start', unmounted)} && ${restartKubelet}`]
+          : [],
+    },
+  }
+}
+
+const manualMount: Rule = ({ name, etcd }) => {
+  if (!etcd?.manualMount) return undefined
+  const { mountPoint, source, type, isBind } = etcd.manualMount
+  const entry = [source, mountPoint].map((path) => path.replaceAll(' ', '\\040')).join(' ')
+  return {
+    id: 'disk-not-in-fstab',
+    link: 'host',
+    when: 'boot',
+    problem: `etcd on ${name} has no data: nothing mounts ${mountPoint}`,
+    evidence: ['It is mounted now, but neither /etc/fstab nor a mount unit does that at boot.'],
+    fix: {
+      advice: 'Add it to /etc/fstab.',
+      commands: isBind ? [] : [`echo ${shellWord(`${entry} ${type} defaults 0 2`)} | sudo tee -a /etc/fstab`],
+    },
+  }
+}
+
+const changedAddress: Rule = (host) => {
+  const { name, addresses, device, etcd } = host
+  const old = etcd?.address ?? ''
+  if (!/^[\d.]+$/.test(old) || addresses.length === 0 || addresses.includes(old)) return undefined
+  const own = addresses.filter((one) => /^(?!127\.)[\d.]+$/.test(one))
+  return {
+    id: 'address-changed',
+    link: 'host',
+    when: 'start',
+    problem: `${name} no longer has the address ${old}`,
+    evidence: [
+      `Its manifests, certificates and etcd member use ${old}, but it has ${andList(own) || 'no address'}.`,
+      ...logged(host, /cannot assign requested address/),
+    ],
+    fix: {
+      advice: `If no other machine has ${old} now, give it back to this host, also in its network configuration or DHCP.`,
+      commands: [sudo('ip', 'address', 'add', `${old}/32`, 'dev', device ?? 'lo'), restartKubelet],
+    },
+  }
+}
+
+const selinux: Rule = (host) => {
+  const denied = host.pods.flatMap(({ name, crash, startError }) =>
+    quoted(
+      name,
+      [crash, startError].find((error) => /permission denied/i.test(error ?? '')),
+    ),
+  )
+  const isDown = linksOf(host).some(({ link, symptom }) => symptom && link !== 'endpoint')
+  if (!host.enforcesSelinux || denied.length === 0 || !isDown) return undefined
+  return {
+    id: 'selinux',
+    link: 'host',
+    when: 'now',
+    problem: `SELinux on ${host.name} denies the control plane its files`,
+    evidence: [`It is enforcing, and the host booted ${ago(host.uptimeSeconds)}.`, ...denied],
+    fix: {
+      advice: 'Make it permissive, as kubeadm expects, or label the files for containers.',
+      commands: [
+        sudo('setenforce', '0'),
+        ...edit('/etc/selinux/config', 's/^SELINUX=enforcing/SELINUX=permissive/'),
+        restartKubelet,
+      ],
+    },
+  }
+}
+
+const frozen: Rule = (host) =>
+  host.listeners.flatMap(({ program, pid, isFrozen, port }): Fault[] => {
+    const link = port === 10_250 ? 'kubelet' : host.pods.find((pod) => pod.port === port)?.component
+    if (!isFrozen || !link) return []
+    const problem = `${link} on ${host.name} is suspended`
+    const fix = { advice: 'Resume it.', commands: [sudo('kill', '-CONT', String(pid))] }
+    const evidence = [`A signal or a debugger has stopped ${program} (PID ${pid}).`]
+    return [{ id: 'suspended', link, when: 'now', problem, evidence, fix }]
+  })
+
+const swap: Rule = (host) => {
+  const { active, inFstab, units } = host.swap
+  const isCause = active.length > 0 && isBroken(host, 'kubelet')
+  if (!host.kubelet.failSwapOn || (!isCause && inFstab.length + units.length === 0)) return undefined
+  const enabled = [
+    ...inFstab.map(({ line, source }) => `line ${line} of /etc/fstab enables ${source}`),
+    ...units.map((unit) => `systemd starts ${unit}`),
+  ]
+  const how = enabled.join(', ') || `the kernel swaps to ${andList(active)}`
+  return {
+    id: 'swap',
+    link: 'kubelet',
+    when: isCause ? 'now' : 'boot',
+    problem: `the kubelet on ${host.name} cannot start: swap is on`,
+    evidence: [`The host booted ${ago(host.uptimeSeconds)}, and ${how}.`],
+    fix: {
+      advice: 'Turn swap off for good.',
+      commands: [
+        ...(active.length > 0 ? [sudo('swapoff', '-a')] : []),
+        ...(inFstab.length > 0
+          ? edit('/etc/fstab', inFstab.map(({ line }) => `${line}s/^#*/#/`).join(';'))
+          : []),
+        // systemd also finds a swap partition that /etc/fstab does not list.
+        sudo('systemctl', 'mask', 'swap.target', ...units),
+        ...(isCause ? [restartKubelet] : []),
+      ],
+    },
+  }
+}
+
+export const hostRules: Rule[] = [unmountedDisk, disks, changedAddress, selinux, frozen, swap, manualMount]

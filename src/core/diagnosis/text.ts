@@ -1,0 +1,90 @@
+import { andList } from '../../spec/nearest.ts'
+import type { Diagnosis, Finding } from './diagnose.ts'
+import type { Facts } from './facts.ts'
+
+/** A diagnosis as `host diagnose`, `host adopt` and `validate` print it. */
+
+const capitalized = (text: string): string =>
+  /^(the|an?|pods|other|certificates) /.test(text) ? text.replace(/^./, (first) => first.toUpperCase()) : text
+
+export const headlineOf = ({ isApiUp, causes: [first] }: Diagnosis): string => {
+  if (!first)
+    return isApiUp
+      ? 'The API is up, and nothing is broken.'
+      : 'The API is down, and Holdfast does not know why.'
+  return isApiUp ? `The API is up, but ${first.problem}.` : `The API is down because ${first.problem}.`
+}
+
+const isOwnCommand = (command: string): boolean => command.startsWith('holdfast ')
+
+/** @param same the same finding on each host */
+function detailsOf(same: readonly Finding[]): string[] {
+  const [{ evidence, fix }, ...others] = same as [Finding, ...Finding[]]
+  const hosts = andList(same.map(({ host }) => host))
+  const where = fix.commands.every(isOwnCommand) ? 'Run' : `On ${hosts}, run`
+  return [
+    ...evidence,
+    ...(others.length > 0 ? [`The same goes for ${andList(others.map(({ host }) => host))}.`] : []),
+    `Fix: ${fix.advice}${fix.commands.length > 0 ? ` ${where}:` : ''}`,
+    ...fix.commands.map((command) => `  ${command}`),
+  ].map((line) => `  ${line}`)
+}
+
+/** Masters often share a cause, and then a fix. */
+const grouped = (findings: readonly Finding[]): Finding[][] => [
+  ...Map.groupBy(findings, ({ host, problem, fix }) =>
+    JSON.stringify([problem.replaceAll(host, ''), fix.commands]),
+  ).values(),
+]
+
+function dataLines({ etcdData }: Diagnosis): string[] {
+  const texts = {
+    intact: 'looks intact',
+    damaged: 'is damaged',
+    missing: 'is missing',
+    unknown: 'cannot be seen',
+  }
+  const parts = [...Map.groupBy(etcdData, ({ state }) => state)].map(
+    ([state, same]) => `${texts[state]} on ${andList(same.map(({ host }) => host))}`,
+  )
+  return parts.length > 0
+    ? [`etcd's data ${andList(parts)}. Do not run \`kubeadm reset\`, which deletes it.`]
+    : []
+}
+
+export function describeDiagnosis(diagnosis: Diagnosis, { absent }: Pick<Facts, 'absent'>): string[] {
+  const { isApiUp, causes, consequences, nextBoot, checked } = diagnosis
+  const [first, ...more] = grouped(causes)
+  const isUnclear = causes.some(({ id }) => id === 'unknown') || (!first && !isApiUp)
+  return [
+    headlineOf(diagnosis),
+    ...(first ? detailsOf(first) : []),
+    ...more.flatMap((same) => [`Also, ${same[0]?.problem}.`, ...detailsOf(same)]),
+    ...(consequences.length > 0
+      ? ['As a result:', ...consequences.map((line) => `  ${capitalized(line)}.`)]
+      : []),
+    ...grouped(nextBoot).flatMap((same) => [
+      `After the next reboot, ${same[0]?.problem}.`,
+      ...detailsOf(same),
+    ]),
+    ...absent.map(({ name, reason }) => `${name} was not examined: ${reason}`),
+    ...(isUnclear
+      ? [
+          'Holdfast checked each host, its disks, certificates and manifests, and:',
+          ...checked.map((line) => `  ${capitalized(line)}.`),
+        ]
+      : []),
+    ...(first || !isApiUp ? dataLines(diagnosis) : []),
+  ]
+}
+
+/** For a check or an error, which has no room for the commands. */
+export const oneLine = ({ problem, evidence, fix }: Finding): string =>
+  [
+    `${problem}.`,
+    ...evidence.slice(0, 1),
+    fix.advice,
+    fix.commands.length > 0 && '`holdfast host diagnose` prints the commands',
+  ]
+    .filter(Boolean)
+    .join(' ')

@@ -1,0 +1,85 @@
+import type { Host } from '../../base/exec/host.ts'
+import { machinePath } from '../../base/exec/nspawn.ts'
+
+/** Runs many read-only commands on a host at once. It needs no temporary file, because the disk may be full. */
+
+/** Shell commands by name. Those that are not strings are skipped. */
+export type Probes = Record<string, string | false | undefined>
+
+export interface Answer {
+  ok: boolean
+  /** Standard output and standard error. */
+  text: string
+}
+
+/** Lacks the probes that were skipped or timed out. */
+export type Answers = ReadonlyMap<string, Answer>
+
+const timeoutSeconds = 8
+const maxBytes = 1_000_000
+
+/** Each line of output is shorter than PIPE_BUF, so those of different probes do not mix. */
+const script = `
+unset HTTPS_PROXY https_proxy KUBECONFIG
+n=0
+for probe; do
+  { timeout -s KILL ${timeoutSeconds} sh -c "$probe" </dev/null; printf '\\n%s' $?; } 2>&1 | head -c ${maxBytes} |
+    base64 -w 2000 | awk -v n=$n '{ print n, $0; fflush() }' &
+  n=$((n + 1))
+done
+wait`
+
+export async function runProbes(host: Host, probes: Probes): Promise<Answers> {
+  const wanted = Object.entries(probes).filter((entry): entry is [string, string] => !!entry[1])
+  if (wanted.length === 0) return new Map()
+  const { stdout } = await host.run(['sh', '-c', script, 'sh', ...wanted.map(([, command]) => command)], {
+    timeoutMs: 3 * timeoutSeconds * 1000,
+    env: { PATH: machinePath, LC_ALL: 'C.UTF-8' },
+  })
+  const parts = Map.groupBy(stdout.split('\n'), (line) => line.slice(0, line.indexOf(' ')))
+  return new Map(
+    wanted.flatMap(([name], at): [string, Answer][] => {
+      const encoded = parts.get(String(at))?.map((line) => line.slice(line.indexOf(' ') + 1))
+      const output = Buffer.from(encoded?.join('') ?? '', 'base64').toString('utf8')
+      const end = output.lastIndexOf('\n')
+      const status = output.slice(end + 1)
+      const isKilled = !/^\d+$/.test(status) || status === '137'
+      return isKilled ? [] : [[name, { ok: status === '0', text: output.slice(0, end).trimEnd() }]]
+    }),
+  )
+}
+
+export const textOf = (answers: Answers, name: string): string => answers.get(name)?.text ?? ''
+
+export const linesOf = (answers: Answers, name: string): string[] =>
+  textOf(answers, name).split('\n').filter(Boolean)
+
+/** Prints each file that exists, for `filesIn`. @param filter a command that prints the parts that may leave the host */
+export const printFiles = (paths: string, filter = 'head -c 200000'): string =>
+  `for f in ${paths}; do [ ! -f "$f" ] || echo "$(stat -L -c %Z "$f") $(${filter} <"$f" | base64 -w0) $f"; done 2>/dev/null`
+
+export interface PrintedFile {
+  text: string
+  changedSeconds: number
+}
+
+export const filesIn = (answers: Answers, name: string): Map<string, PrintedFile> =>
+  new Map(
+    linesOf(answers, name).flatMap((line): [string, PrintedFile][] => {
+      const [, changed, content = '', path] = /^(\d+) (\S*) (.+)/.exec(line) ?? []
+      return path
+        ? [[path, { text: Buffer.from(content, 'base64').toString('utf8'), changedSeconds: Number(changed) }]]
+        : []
+    }),
+  )
+
+/** Repeats the requests that have timed out, because one slow moment of a busy host is no outage. */
+export async function runRequests(host: Host, probes: Probes): Promise<Answers> {
+  const answers = await runProbes(host, probes)
+  const isLate = (name: string): boolean => {
+    const { ok = false, text = '' } = answers.get(name) ?? {}
+    return !ok && /^$|time(d )?out|deadline/i.test(text)
+  }
+  const late = Object.entries(probes).filter(([name]) => isLate(name))
+  return new Map([...answers, ...(await runProbes(host, Object.fromEntries(late)))])
+}

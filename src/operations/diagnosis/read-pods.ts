@@ -1,0 +1,225 @@
+import { posix } from 'node:path'
+import { ports } from '../../base/constants.ts'
+import { messageOf, tryCall } from '../../base/errors.ts'
+import { manifestsFolder } from '../../control-plane/kubeadm/host/paths.ts'
+import {
+  type Component,
+  controlPlane,
+  type Listener,
+  type ManifestCopy,
+  type Pod,
+} from '../../core/diagnosis/facts.ts'
+import { keptSuffix, shellWord } from '../../core/diagnosis/finding.ts'
+import {
+  dataFolderIn,
+  type Flag,
+  flagsOf,
+  mainContainer,
+  mountsOf,
+  onHost,
+  parsePod,
+  type StaticPod,
+} from '../../kube/kubeadm/static-pod.ts'
+import { containerLines, kubeletSays, type LogLine, podLog, type Redact, since } from './logs.ts'
+import { type Answers, filesIn, linesOf, type PrintedFile, type Probes, printFiles } from './probes.ts'
+
+/** The facts about static pods. Their manifests may hold secrets, so only a few values are kept. */
+
+export interface Manifest extends PrintedFile {
+  name: string
+  component: Component | undefined
+  file: string
+  error: string | undefined
+  image: string
+  flags: Flag[]
+  /** The files that flags name. `path` is undefined for one that no volume provides. */
+  named: { flag: string; inPod: string; path: string | undefined }[]
+  /** The volumes that kubelet does not create. */
+  volumes: string[]
+  /** Values that must not appear in the facts. */
+  secrets: string[]
+  duplicates: string[]
+}
+
+const fileFlag = /(file|key|cert|certificate|kubeconfig|config|authority)$/
+
+function contentOf(text: string, name: string) {
+  const pod = parsePod(text) as StaticPod & { kind?: string; metadata?: { name?: unknown } }
+  if (pod.kind !== 'Pod' || !pod.spec?.containers?.length)
+    throw new Error('it does not declare a Pod with a container')
+  const main = mainContainer(pod, name)
+  const [flags, mounts] = [flagsOf(main), mountsOf(pod, main)]
+  const named = flags.filter(
+    (flag) => fileFlag.test(flag.name) && /^\/[^,]*$/.test(flag.value) && flag.name !== 'log-file',
+  )
+  return {
+    ...(typeof pod.metadata?.name === 'string' && { name: pod.metadata.name }),
+    image: String(main.image ?? ''),
+    flags,
+    named: named.map(({ name: flag, value }) => ({ flag, inPod: value, path: onHost(value, mounts) })),
+    volumes: mounts.flatMap(({ volumePath, type }) =>
+      ['File', 'Directory', 'Socket'].includes(type) ? volumePath : [],
+    ),
+    secrets: [...(main.env ?? []), ...flags].flatMap((one) =>
+      /passw|secret|token|key/i.test(one.name) &&
+      typeof one.value === 'string' &&
+      /^[^/]/.test(one.value) &&
+      !/^(true|false|[\d.]+\w?)$/.test(one.value)
+        ? one.value
+        : [],
+    ),
+  }
+}
+
+function parseManifest([file, printed]: [string, PrintedFile]): Manifest {
+  const base = posix.basename(file).replace(/\..*/, '')
+  const empty = {
+    image: '',
+    flags: [],
+    named: [],
+    volumes: [],
+    secrets: [],
+    duplicates: [],
+    error: undefined,
+  }
+  let manifest: Omit<Manifest, 'component'>
+  try {
+    manifest = { ...printed, ...empty, file, name: base, ...contentOf(printed.text, base) }
+  } catch (error) {
+    const { pos: [offset] = [] } = error as { pos?: number[] }
+    const line = offset === undefined ? '' : ` (line ${printed.text.slice(0, offset).split('\n').length})`
+    manifest = { ...printed, ...empty, file, name: base, error: `${messageOf(error).slice(0, 200)}${line}` }
+  }
+  return { ...manifest, component: controlPlane.find((one) => one === manifest.name.replace(/-main$/, '')) }
+}
+
+export const podProbes: Probes = { manifests: printFiles(`${manifestsFolder}/*`) }
+
+/** One for each pod. kubelet ignores a file that it cannot parse, unless it is the only one. */
+export function manifestsIn(first: Answers): Manifest[] {
+  const all = [...filesIn(first, 'manifests')].map(parseManifest)
+  return [...Map.groupBy(all, ({ name }) => name).values()].flatMap((same) => {
+    const own =
+      same.find(({ file, name }) => file === `${manifestsFolder}/${name}.yaml`) ??
+      same.find(({ error }) => !error)
+    const duplicates = same.flatMap(({ file, text, error }) => (error || text === own?.text ? [] : file))
+    return own ? { ...own, duplicates } : []
+  })
+}
+
+export const flagOf = (manifest: Manifest | undefined, name: string): string | undefined =>
+  manifest?.flags.findLast((flag) => flag.name === name)?.value
+
+export function portOf(manifest: Manifest): number | undefined {
+  const { component, name } = manifest
+  if (name.startsWith('etcd'))
+    return Number(/:(\d+)/.exec(flagOf(manifest, 'listen-client-urls') ?? '')?.[1] ?? ports.etcd.main.client)
+  if (!component || component === 'etcd') return undefined
+  return (
+    Number(flagOf(manifest, 'secure-port')) || ports[component === 'kube-apiserver' ? 'apiserver' : component]
+  )
+}
+
+/** Another program may have its port, such as the service of an etcd package, and the kernel keeps 15 characters of a name. */
+export const isListening = (manifest: Manifest, listeners: readonly Listener[]): boolean =>
+  listeners.some(
+    ({ port, program, unit }) =>
+      port === portOf(manifest) &&
+      unit !== 'etcd.service' &&
+      program !== '' &&
+      manifest.name.startsWith(program),
+  )
+
+/** Another user could have planted a file that root does not own. */
+const findCopies = `find /etc/kubernetes /root /home /tmp /var/tmp -xdev -maxdepth 3 -type f -user root ! -perm /022 -size -100k \\( -name 'etcd*.y*ml*' -o -name 'kube-*.y*ml*' \\) ! -path '${manifestsFolder}/*' ! -path '*/holdfast-spare/*' ! -path '*${keptSuffix}*' ! -path '* *' 2>/dev/null | head -n 20`
+
+export function podFollowUps(manifests: readonly Manifest[], looksForCopies: boolean): Probes {
+  const paths = manifests.flatMap(({ named, volumes }) => [
+    ...named.flatMap(({ path }) => path ?? []),
+    ...volumes,
+  ])
+  // Only static pods have a UID without dashes.
+  const logsOf = (name: string): string =>
+    `$(ls -t /var/log/pods/*_${shellWord(name)}-*/*/*.log 2>/dev/null | grep -E '_[0-9a-f]+/[^/]+/[^/]+$' | head -n 2)`
+  return {
+    missing:
+      paths.length > 0 &&
+      `for f in ${paths.map(shellWord).join(' ')}; do [ -s "$f" ] || [ -d "$f" ] || [ -S "$f" ] || echo "$f"; done`,
+    copies: looksForCopies && printFiles(`$(${findCopies})`),
+    ...Object.fromEntries(
+      manifests.map(({ name }) => [`log ${name}`, printFiles(logsOf(name), 'tail -c 65536')]),
+    ),
+  }
+}
+
+interface Reading {
+  second: Answers
+  listeners: readonly Listener[]
+  kubeletLog: readonly LogLine[]
+  redact: Redact
+  nowSeconds: number
+}
+
+const startFailure =
+  /MountVolume\.\S+ failed.*|(CreateContainer\w*Error|RunContainerError|CreatePodSandboxError|ErrImage\w+|ImagePullBackOff|InvalidImageName).*|Failed to admit pod.*/
+
+export function podFacts(
+  manifest: Manifest,
+  { second, listeners, kubeletLog, redact, nowSeconds }: Reading,
+): Pod {
+  const { name, component, file, text, changedSeconds, named, volumes } = manifest
+  const [port, missing, lines] = [portOf(manifest), linesOf(second, 'missing'), text.split('\n')]
+  const isRunning = port === undefined ? undefined : isListening(manifest, listeners)
+  const runs = [...filesIn(second, `log ${name}`).values()].map((log) => containerLines(log.text, redact))
+  const log = podLog({ runs, isRunning, changedSeconds }, nowSeconds)
+  // A container that has run since then has overcome an earlier error.
+  const said = since(Math.max(changedSeconds, runs[0]?.[0]?.atSeconds ?? 0), kubeletLog)
+  const lineOf = (flag: string): number | undefined =>
+    lines.findLastIndex((line) => /^\s*- ["']?--?([\w-]+)(=\S*|["']?)\s*$/.exec(line)?.[1] === flag) + 1 ||
+    undefined
+  return {
+    ...{ name, component, file, port, isRunning, ...log },
+    image: manifest.image,
+    duplicates: manifest.duplicates,
+    ageSeconds: nowSeconds - changedSeconds,
+    manifestError:
+      (manifest.error && redact(manifest.error)) ??
+      kubeletSays(said, `"${file}"`, /(?<=Could not process manifest file" err=).*(?= path=)/),
+    flags: manifest.flags
+      .filter((flag) => /^[\w-]+$/.test(flag.name))
+      .map((flag) => ({
+        name: flag.name,
+        line: lineOf(flag.name),
+        path: /^\/[\w./-]*$/.test(flag.value) ? flag.value : undefined,
+      })),
+    missingFiles: [...named, ...volumes.map((path) => ({ path, flag: undefined }))].flatMap(
+      ({ path, flag }) => (path && missing.includes(path) ? { path, flag } : []),
+    ),
+    startError: isRunning ? undefined : kubeletSays(said, `${name}-`, startFailure),
+  }
+}
+
+/** @param dataFolder an etcd manifest for another one would take the cluster back in time */
+export const copiesIn = (
+  second: Answers,
+  manifests: readonly Manifest[],
+  nowSeconds: number,
+  dataFolder: string | undefined,
+): ManifestCopy[] =>
+  [...filesIn(second, 'copies')]
+    .flatMap((entry) => tryCall(() => parseManifest(entry)) ?? [])
+    .filter(
+      ({ component, error, text }) => component && !error && !manifests.some((one) => one.text === text),
+    )
+    .filter(
+      (one) =>
+        one.component !== 'etcd' ||
+        (tryCall(() => dataFolderIn({ etcd: one.text })) === dataFolder && !flagOf(one, 'force-new-cluster')),
+    )
+    .map(({ name, file, image, changedSeconds }) => ({
+      name,
+      file,
+      image,
+      ageSeconds: nowSeconds - changedSeconds,
+    }))
+    .toSorted((one, other) => one.ageSeconds - other.ageSeconds)

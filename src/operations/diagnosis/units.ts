@@ -1,0 +1,105 @@
+import type { Unit } from '../../core/diagnosis/facts.ts'
+
+/** Reads systemd's units. Pure. */
+
+export type Properties = Readonly<Record<string, string | undefined>>
+
+/** The output of `systemctl show` for several units. */
+export const propertiesIn = (text: string): Properties[] =>
+  text
+    .split('\n\n')
+    .map((block) => Object.fromEntries([...block.matchAll(/^(\w+)=(.*)/gm)].map((match) => match.slice(1))))
+
+export const unitProperties = 'Id,LoadState,ActiveState,SubState,UnitFileState,WantedBy,RequiredBy'
+
+export function unitIn(all: readonly Properties[], name: string): Unit {
+  const own = all.find((one) => one['Id'] === `${name}.service`) ?? {}
+  const {
+    LoadState: load = 'not-found',
+    ActiveState: active,
+    SubState: sub = '',
+    UnitFileState: file = '',
+  } = own
+  const isMasked = load === 'masked'
+  // Docker's unit starts containerd, for example.
+  const isPulledIn = /\.service\b/.test(`${own['WantedBy']} ${own['RequiredBy']}`)
+  const state =
+    active === 'failed' || sub.startsWith('auto-restart')
+      ? 'crashing'
+      : active && active !== 'inactive'
+        ? 'running'
+        : load === 'not-found'
+          ? 'missing'
+          : 'stopped'
+  return {
+    name,
+    state,
+    isMasked,
+    startsAtBoot: !isMasked && (isPulledIn || !/^(disabled|.*-runtime)$/.test(file)),
+  }
+}
+
+/** Splits at spaces outside quotes, and drops the quotes. */
+const wordsIn = (text: string): string[] =>
+  (text.match(/(?:[^\s"']|"[^"]*"|'[^']*')+/g) ?? []).map((word) =>
+    word.replaceAll(/"([^"]*)"|'([^']*)'/g, '$1$2'),
+  )
+
+const activeLines = (text: string): string[] =>
+  text
+    .replaceAll(/^\s*[#;].*\n?/gm, '')
+    .replaceAll(/\\\r?\n/g, ' ')
+    .split(/\r?\n/)
+
+/** An empty assignment resets the list. */
+function valuesOf(unit: string, key: string): string[] {
+  const all = activeLines(unit).flatMap(
+    (line) => new RegExp(`^\\s*${key}\\s*=(.*)`).exec(line)?.[1]?.trim() ?? [],
+  )
+  return all.slice(all.lastIndexOf('') + 1)
+}
+
+const assignment = (text: string): [string, string] => [text.replace(/=.*/s, ''), text.replace(/^[^=]*=/, '')]
+
+/** A quoted value may span lines. */
+const variablesIn = (file: string): [string, string][] =>
+  [
+    ...activeLines(file)
+      .join('\n')
+      .matchAll(/^\s*(\w+)=[ \t]*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|(.*))/gm),
+  ].map(([, name = '', double, single, plain = '']) => [
+    name,
+    double?.replaceAll('\\"', '"') ?? single ?? plain,
+  ])
+
+/**
+ * The command that a unit's next start would run. Source: systemd.service(5) and systemd.exec(5).
+ * @param unit the output of `systemctl cat`
+ * @param files its environment files, by path
+ */
+export function commandOf(unit: string, files: ReadonlyMap<string, string>): string[] {
+  const variables = new Map([
+    ...valuesOf(unit, 'Environment').flatMap(wordsIn).map(assignment),
+    ...valuesOf(unit, 'EnvironmentFile').flatMap((path) =>
+      variablesIn(files.get(path.replace(/^-/, '')) ?? ''),
+    ),
+  ])
+  return wordsIn(valuesOf(unit, 'ExecStart')[0]?.replace(/^[-+!:]+/, '') ?? '').flatMap((word) =>
+    /^\$\w+$/.test(word)
+      ? wordsIn(variables.get(word.slice(1)) ?? '')
+      : word.replaceAll(/\$\{(\w+)\}/g, (_, name: string) => variables.get(name) ?? ''),
+  )
+}
+
+/** The last of a unit's files that has this word outside a comment. */
+export function fileWith(word: string, unit: string, files: ReadonlyMap<string, string>): string | undefined {
+  const [, ...parts] = unit.split(/^# (\/\S+\.(?:service|conf))\n/m)
+  const ofUnit = parts.flatMap((part, at): [string, string][] =>
+    at % 2 === 0 ? [[part, parts[at + 1] ?? '']] : [],
+  )
+  const has = (text: string): boolean =>
+    activeLines(text).some(
+      (line) => line.split(/[\s"'=]/).includes(word) || (word.startsWith('/') && line.includes(word)),
+    )
+  return [...ofUnit, ...files].findLast(([, text]) => has(text))?.[0]
+}

@@ -1,0 +1,356 @@
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { diagnose } from '../../../src/core/diagnosis/diagnose.ts'
+import { describeDiagnosis } from '../../../src/core/diagnosis/text.ts'
+
+const folder = join(import.meta.dirname, 'testdata')
+const recorded = (name: string) => JSON.parse(readFileSync(join(folder, name), 'utf8'))
+const named = (findings): string[] => findings.map(({ id, host }) => `${id} ${host.slice(-1)}`)
+
+/** Each file is the output of `host diagnose -o json`. */
+test.each(readdirSync(folder))('%s', (name) => {
+  const { facts, causes, nextBoot, isApiUp } = recorded(name)
+
+  const found = diagnose(facts)
+
+  expect([named(found.causes), named(found.nextBoot), found.isApiUp]).toEqual([
+    named(causes),
+    named(nextBoot),
+    isApiUp,
+  ])
+})
+
+/** The masters host-a, host-b and host-c, or only the first, without any fault. */
+function healthy(masters = 1) {
+  const { facts } = recorded('three-masters-without-their-ca-key.json')
+  facts.hosts = facts.hosts.toSorted((one, other) => one.name.localeCompare(other.name)).slice(0, masters)
+  for (const host of facts.hosts) {
+    host.files.push('pki/ca.key')
+    for (const one of host.pods) one.missingFiles = []
+    host.etcd.manualMount = undefined
+    host.etcd.members = host.etcd.members.filter(({ name }) => facts.hosts.some((one) => one.name === name))
+  }
+  return facts
+}
+
+const pod = (host, name: string) => host.pods.find((one) => one.name.endsWith(name))
+
+/** Ends a component, and with it whatever needs it. */
+function down(host, name: 'etcd' | 'apiserver' | 'scheduler', fields = {}): void {
+  const broken = { isRunning: false, unready: undefined }
+  Object.assign(pod(host, name), broken, fields)
+  host.listeners = host.listeners.filter(({ port }) => port !== pod(host, name).port)
+  if (name === 'etcd')
+    down(host, 'apiserver', { crash: 'error creating storage factory: context deadline exceeded' })
+  if (name === 'etcd') host.etcd.members = undefined
+  if (name === 'apiserver') host.endpoint.error = 'The connection to the server was refused'
+}
+
+function withoutLeader(host): void {
+  pod(host, 'etcd').unready = 'RAFT NO LEADER'
+  down(host, 'apiserver')
+}
+
+const crashing = (host, fields = {}) =>
+  Object.assign(host.kubelet, { state: 'crashing', isListening: false }, fields)
+const later = (time: string, days: number): string =>
+  new Date(Date.parse(time) + days * 86_400_000).toISOString()
+
+function skewed(host, days: number): void {
+  Object.assign(host, { clock: later(host.clock, days), clockSkewSeconds: days * 86_400 })
+  down(host, 'apiserver')
+}
+
+/** What the test hosts cannot produce, or only slowly. */
+const ofOneMaster: [string, (host) => unknown, string[], string[]?][] = [
+  ['nothing', () => {}, []],
+  [
+    'a clock that is ahead is not mistaken for expired certificates',
+    (host) => skewed(host, 400),
+    ['clock a'],
+  ],
+  ['a clock that is behind', (host) => skewed(host, -30), ['clock a']],
+  [
+    'a clock before the CA, with no other to compare with',
+    (host) => {
+      skewed(host, -30)
+      host.clockSkewSeconds = 0
+    },
+    ['clock a'],
+  ],
+  [
+    "a wrong clock on the user's computer",
+    (host) => Object.assign(host, { clockSkewSeconds: 3_600, hasTimeService: true }),
+    [],
+  ],
+  [
+    'SELinux',
+    (host) => {
+      host.enforcesSelinux = true
+      down(host, 'etcd', { crash: 'failed to open database: permission denied' })
+    },
+    ['selinux a'],
+  ],
+  ['SELinux that denies nothing', (host) => Object.assign(host, { enforcesSelinux: true }), []],
+  [
+    'a full disk is not mistaken for damage',
+    (host) => {
+      host.disks[0].freeBytes = 0
+      down(host, 'etcd', { crash: 'failed to open WAL: no space left on device' })
+    },
+    ['disk-full a'],
+  ],
+  ['an empty cluster', (host) => Object.assign(host.etcd, { emptySign: 'Forbidden' }), ['cluster-empty a']],
+  ['no free inodes', (host) => Object.assign(host.disks[0], { freeInodes: 0 }), ['disk-full a']],
+  ['a read-only disk', (host) => Object.assign(host.disks[0], { isReadOnly: true }), ['disk-read-only a']],
+  ['swap that a reboot turns off', (host) => host.swap.active.push('/swap.img'), []],
+  ['swap in a unit', (host) => host.swap.units.push('dev-zram0.swap'), [], ['swap a']],
+  [
+    'swap that the kubelet tolerates',
+    (host) => {
+      host.swap.inFstab.push({ line: 2, source: '/swap.img' })
+      host.kubelet.failSwapOn = false
+    },
+    [],
+  ],
+  [
+    'cgroup drivers that differ',
+    (host) => {
+      Object.assign(host.runtime, { cgroupDriver: 'systemd', tellsDriver: false })
+      down(host, 'etcd')
+    },
+    ['cgroup-driver a'],
+  ],
+  [
+    'cgroup drivers that the kubelet asks for',
+    (host) => Object.assign(host.runtime, { cgroupDriver: 'systemd' }),
+    [],
+  ],
+  [
+    "Docker's old socket",
+    (host) => {
+      Object.assign(host.runtime, { name: 'cri-docker', state: 'missing', socket: '/run/dockershim.sock' })
+      crashing(host)
+    },
+    ['runtime-socket a'],
+  ],
+  [
+    'a kubelet binary that does not run',
+    (host) => crashing(host, { version: undefined, startError: 'Exec format error' }),
+    ['kubelet-binary a'],
+  ],
+  [
+    'a missing sandbox image',
+    (host) => {
+      host.runtime.images = ['registry.k8s.io/pause:3.9']
+      down(host, 'scheduler', { startError: 'CreatePodSandboxError: failed to get sandbox image' })
+    },
+    ['image-missing a'],
+  ],
+  [
+    'an apiserver with its own error, although the kubelet is stopped too',
+    (host) => {
+      crashing(host, { state: 'stopped' })
+      down(host, 'apiserver', { crash: 'enable-admission-plugins plugin "Nope" is unknown' })
+    },
+    ['kubelet-stopped a', 'crash a'],
+  ],
+  [
+    'etcd without data',
+    (host) => {
+      Object.assign(host.etcd, { hasDatabase: false, hasLog: false })
+      down(host, 'etcd')
+    },
+    ['etcd-data-missing a'],
+  ],
+  [
+    'external etcd',
+    (host) => {
+      host.etcd = undefined
+      down(host, 'apiserver', { crash: 'error creating storage factory: context deadline exceeded' })
+    },
+    ['external-etcd a'],
+  ],
+  [
+    'a VIP that nothing holds',
+    (host) => Object.assign(host.endpoint, { addresses: ['10.9.9.9'], error: 'no route to host' }),
+    ['endpoint-down a'],
+  ],
+  [
+    'a load balancer that is stopped',
+    (host) => {
+      Object.assign(host.endpoint, { port: 8443, error: 'refused' })
+      host.otherUnits = [{ name: 'haproxy', state: 'crashing', startsAtBoot: true }]
+    },
+    ['balancer-stopped a'],
+  ],
+  [
+    'a kubelet that fails for a new reason',
+    (host) => crashing(host, { crash: 'something new' }),
+    ['unknown a'],
+  ],
+  [
+    'etcd that fails for a new reason',
+    (host) => down(host, 'etcd', { crash: 'something new' }),
+    ['unknown a'],
+  ],
+]
+
+test.each(ofOneMaster)('one master with %s', (_, change, causes, nextBoot = []) => {
+  const facts = healthy()
+  change(facts.hosts[0])
+
+  const found = diagnose(facts)
+
+  expect([named(found.causes), named(found.nextBoot)]).toEqual([causes, nextBoot])
+})
+
+describe('three masters', () => {
+  const cutOff = (host, ...names: string[]): void => {
+    for (const member of host.etcd.members)
+      if (names.includes(member.name.slice(-1))) member.error = 'Connection refused'
+  }
+
+  test('quorum that is lost through other causes is only their consequence', () => {
+    const facts = healthy(3)
+    const [a, b, c] = facts.hosts
+    withoutLeader(a)
+    cutOff(a, 'b', 'c')
+    for (const host of [b, c]) down(host, 'etcd')
+    b.etcd.unmounted = '/var/lib/etcd'
+    crashing(c, { state: 'stopped' })
+
+    const found = diagnose(facts)
+
+    expect(named(found.causes)).toEqual(['disk-unmounted b', 'kubelet-stopped c'])
+    expect(found.consequences).toContain('etcd on host-a is not ready (RAFT NO LEADER)')
+    expect(found.etcdData.map(({ state }) => state)).toEqual(['intact', 'unknown', 'intact'])
+  })
+
+  test.each([
+    [['b', 'c'], ['quorum-lost a']],
+    [['c'], ['master-down a']],
+  ])('without %j', (gone, causes) => {
+    const facts = healthy(3)
+    facts.hosts.length = 3 - gone.length
+    for (const host of facts.hosts) cutOff(host, ...gone)
+    if (gone.length > 1) withoutLeader(facts.hosts[0])
+
+    expect(named(diagnose(facts).causes)).toEqual(causes)
+  })
+
+  test('lost quorum is named while the kubelet waits to start etcd again', () => {
+    const facts = healthy(3)
+    const gone = facts.hosts.splice(1)
+    facts.absent = gone.map(({ name, etcd }) => ({
+      name,
+      address: etcd.address,
+      reason: 'it cannot be reached over SSH',
+    }))
+    down(facts.hosts[0], 'etcd')
+
+    expect(named(diagnose(facts).causes)).toEqual(['quorum-lost a'])
+  })
+
+  test('a master that only SSH cannot reach is not called down', () => {
+    const facts = healthy(3)
+    facts.hosts.length = 1
+
+    expect(diagnose(facts).causes).toEqual([])
+  })
+
+  test('members that all run without a leader, for no visible reason, are not passed over', () => {
+    const facts = healthy(3)
+    for (const host of facts.hosts) withoutLeader(host)
+
+    const found = diagnose(facts)
+
+    expect(named(found.causes)).toEqual(['unknown a', 'unknown b', 'unknown c'])
+    expect(describeDiagnosis(found, facts).join('\n')).toContain('The kubelet on host-b works.')
+  })
+})
+
+describe('a fix', () => {
+  /** Runs its edits on a real file, whose name a shell would split and expand. */
+  function edited(text: string, change: (host, file: string) => unknown): string {
+    const scratch = mkdtempSync(join(tmpdir(), 'hf-fix-'))
+    onTestFinished(() => rmSync(scratch, { recursive: true }))
+    const [facts, file] = [healthy(), join(scratch, "it's $(exit 1) here")]
+    writeFileSync(file, text)
+    change(facts.hosts[0], file)
+    const commands = diagnose(facts).causes[0].fix.commands.filter((one) => /^sudo (cp|sed) /.test(one))
+    execFileSync('sh', ['-ec', commands.map((one) => one.slice('sudo '.length)).join('\n')])
+    expect(readFileSync(`${file}.before-fix`, 'utf8')).toBe(text)
+    return readFileSync(file, 'utf8')
+  }
+
+  test('removes a kubelet flag, and leaves one that begins with its name', () => {
+    const text = 'ARGS="--container-runtime-endpoint=unix:///a --container-runtime=remote --plugin cni"\n'
+
+    const result = edited(text, (host, file) =>
+      crashing(host, {
+        rejectedFlags: ['container-runtime', 'plugin'].map((name) => ({ name, file, error: '' })),
+      }),
+    )
+
+    expect(result.replaceAll(/ +/g, ' ')).toBe('ARGS="--container-runtime-endpoint=unix:///a "\n')
+  })
+
+  test.each(['a: 1\n', 'failCgroupV1: true\na: 1\n', 'a: 1\nfailCgroupV1: true\n'])(
+    'sets a field once in %j',
+    (text) => {
+      const result = edited(text, (host, configFile) =>
+        crashing(host, { configFile, startError: 'not on cgroup v1' }),
+      )
+
+      expect(result).toBe('a: 1\nfailCgroupV1: false\n')
+    },
+  )
+
+  test.each([
+    { name: 'encyption-provider-config', path: '/a' },
+    { name: 'autorization-mode' },
+    { name: 'anonymus-aut' },
+  ])('never removes $name, which may protect the API', (flag) => {
+    const facts = healthy()
+    down(facts.hosts[0], 'apiserver', {
+      flags: [{ ...flag, line: 20 }],
+      crash: `unknown flag: --${flag.name}`,
+    })
+
+    expect(diagnose(facts).causes).toMatchObject([{ id: 'bad-flag', fix: { commands: [] } }])
+  })
+
+  test.each([
+    ['is gone', { hasDatabase: false, hasLog: false }, 'etcd-data-missing'],
+    [
+      'may be the stale or the current copy',
+      { unmounted: '/var/lib/etcd', isMountDeclared: true, isNew: false },
+      'disk-unmounted',
+    ],
+  ])("never starts the kubelet while etcd's data %s", (_, data, id) => {
+    const facts = healthy()
+    const [host] = facts.hosts
+    Object.assign(host.etcd, data)
+    down(host, 'etcd')
+    crashing(host, { state: 'stopped' })
+
+    const { causes } = diagnose(facts)
+
+    expect(named(causes)).toEqual([`${id} a`, 'kubelet-stopped a'])
+    expect(causes.flatMap(({ fix }) => fix.commands).join()).not.toContain('systemctl')
+  })
+
+  test('gives a VIP to only one master', () => {
+    const facts = healthy(3)
+    for (const host of facts.hosts) {
+      host.otherUnits = [{ name: 'keepalived', state: 'running', startsAtBoot: true }]
+      Object.assign(host.endpoint, { addresses: ['10.9.9.9'], error: 'no route to host' })
+    }
+
+    expect(diagnose(facts).causes.flatMap(({ fix }) => fix.commands)).toHaveLength(1)
+  })
+})

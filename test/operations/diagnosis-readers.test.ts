@@ -1,0 +1,77 @@
+import { expect, test } from 'vitest'
+import { localHost } from '../../src/base/exec/local.ts'
+import { diagnose } from '../../src/core/diagnosis/diagnose.ts'
+import { describeDiagnosis } from '../../src/core/diagnosis/text.ts'
+import { runProbes } from '../../src/operations/diagnosis/probes.ts'
+import { readHost } from '../../src/operations/diagnosis/read-host.ts'
+import { commandOf, fileWith } from '../../src/operations/diagnosis/units.ts'
+import { mutationsOf } from '../mutations.ts'
+import { hostWith, masterOutputs } from './probed-host.ts'
+
+test('probes run side by side, and their outputs do not mix', async () => {
+  const large = (letter: string) => `head -c 200000 /dev/zero | tr '\\0' ${letter}`
+
+  const answers = await runProbes(localHost(), {
+    a: large('a'),
+    b: large('b'),
+    skipped: false,
+    fails: 'echo no >&2; exit 3',
+    killed: 'kill -9 $$',
+  })
+
+  expect(Object.fromEntries(answers)).toEqual({
+    a: { ok: true, text: 'a'.repeat(200_000) },
+    b: { ok: true, text: 'b'.repeat(200_000) },
+    fails: { ok: false, text: 'no' },
+  })
+})
+
+test("a unit's command is put together as systemd does it", () => {
+  const unit = `# /usr/lib/systemd/system/kubelet.service
+[Service]
+ExecStart=/usr/bin/kubelet
+# /etc/systemd/system/kubelet.service.d/10-kubeadm.conf
+Environment="A=--a=1 --b=2" "B=--overridden"
+EnvironmentFile=-/etc/default/kubelet
+ExecStart=
+# ExecStart=/old --gone
+ExecStart=/usr/bin/kubelet $A \\
+  $B --ip=\${IP} $UNSET`
+  const files = new Map([['/etc/default/kubelet', '# B=--a\nB="--c=3 \\\n  --d"\nIP=10.0.0.1\r\n']])
+
+  expect(commandOf(unit, files)).toEqual([
+    '/usr/bin/kubelet',
+    '--a=1',
+    '--b=2',
+    '--c=3',
+    '--d',
+    '--ip=10.0.0.1',
+  ])
+  expect(['--a', '--d', '--gone'].map((flag) => fileWith(flag, unit, files))).toEqual([
+    '/etc/systemd/system/kubelet.service.d/10-kubeadm.conf',
+    '/etc/default/kubelet',
+    undefined,
+  ])
+})
+
+test('the facts hold no secret and no control character', async () => {
+  const facts = await readHost(hostWith(masterOutputs()), { secrets: ['open-sesame'] })
+
+  expect(facts.pods[0].crash).toMatch(/^cannot use \[removed\] or \[removed\] +\[2J/)
+  expect(JSON.stringify(facts)).not.toMatch(/hunter2|sesame|\\u001b/)
+})
+
+test('garbage in a log, manifest or unit never crashes the diagnosis', async () => {
+  const outputs = masterOutputs()
+  let count = 0
+
+  for (const [name, text] of Object.entries(outputs).filter(([name]) => name !== 'date +%s'))
+    for (const mutated of mutationsOf(Buffer.from(text), 40)) {
+      const host = await readHost(hostWith({ ...outputs, [name]: String(mutated) }))
+      const facts = { now: host.clock, hosts: [host], absent: [] }
+      expect(describeDiagnosis(diagnose(facts), facts)[0]).toMatch(/^The API is/)
+      count += 1
+    }
+
+  expect(count).toBeGreaterThan(200)
+})
