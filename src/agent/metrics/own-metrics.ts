@@ -24,6 +24,8 @@ export interface MetricsSource {
   /** Newest first. */
   recentBackups(): Promise<Backup[]>
   seat?: string
+  /** Parts of the agents that serve no metrics themselves. */
+  othersWaiting?(): Promise<string[]>
 }
 
 const etcdTimeoutMs = 2_000
@@ -61,10 +63,11 @@ export function ownMetrics(
       ofBackups(),
       ofCertificates(),
       ofStopped(),
+      source.othersWaiting?.().then(ofWaiting) ?? Promise.resolve([]),
     ]
     return [
       ...(await Promise.all(parts.map((part) => within(partTimeoutMs, part).catch(() => [])))).flat(),
-      ...Object.keys(waiting).map((part): Sample => ['holdfast_agent_waiting', 1, { part }]),
+      ...ofWaiting(Object.keys(waiting)),
       ...Object.entries(eventCounts).map(
         ([reason, count]): Sample => ['holdfast_events_total', count, { reason }],
       ),
@@ -74,6 +77,9 @@ export function ownMetrics(
     ]
   }
 }
+
+const ofWaiting = (parts: readonly string[]): Sample[] =>
+  parts.map((part) => ['holdfast_agent_waiting', 1, { part }])
 
 async function ofEtcd(etcd: EtcdName, url: string): Promise<Sample[]> {
   const { members } = await withEtcd(url, (own) => own.memberList({ linearizable: false }))

@@ -6,10 +6,12 @@ import {
   renewAfterMs,
   reportAnnotation,
   reportFormat,
+  stuckLabel,
 } from '../../kube/api/node-report.ts'
 import { nodePath } from '../../kube/kubeadm/nodes.ts'
+import { stuckPart } from '../../state/store/heartbeats.ts'
 import { withEtcd } from '../metrics/own-metrics.ts'
-import { print } from '../program.ts'
+import { print, waiting } from '../program.ts'
 import { ownApi } from './own-api.ts'
 
 const pausesMs = { min: 2_000, max: 30_000 }
@@ -19,10 +21,13 @@ interface Reporter {
   observe(): Promise<Observations>
 }
 
+const isStuck = (): boolean => Object.keys(waiting).some((part) => part.startsWith(stuckPart('')))
+
 /** @param text null removes the report @action keep-files */
 export async function writeReport(kubeconfig: string, node: string, text: string | null): Promise<void> {
   const api = await ownApi(kubeconfig)()
-  await api.patch(nodePath(node), { metadata: { annotations: { [reportAnnotation]: text } } })
+  const labels = { [stuckLabel]: text !== null && isStuck() ? 'true' : null }
+  await api.patch(nodePath(node), { metadata: { annotations: { [reportAnnotation]: text }, labels } })
 }
 
 /**
@@ -37,7 +42,7 @@ export function reportPublisher({ write, observe }: Reporter): () => Promise<num
   return async () => {
     try {
       const [atMs, observed] = [Date.now(), await observe()]
-      const text = JSON.stringify(observed)
+      const text = JSON.stringify([observed, isStuck()])
       // A write that timed out may have been applied.
       if (isFailing || text !== written.text || Math.abs(atMs - written.atMs) >= renewAfterMs(observed)) {
         await write(reportFormat.write({ at: timestamp(atMs), ...observed }))

@@ -8,6 +8,9 @@ import { boolean, listOf, optional, string, struct } from '../../base/shape.ts'
  */
 export const reportAnnotation = 'holdfast.dev/observed'
 
+/** Only masters serve metrics, so they look for the other nodes whose agent needs an operator. */
+export const stuckLabel = 'holdfast.dev/agent-stuck'
+
 /** A field is missing if it does not apply, or could not be observed. */
 export const reportFormat = structFormat({
   at: string,

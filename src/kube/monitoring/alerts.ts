@@ -135,7 +135,7 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
       expr: `max by (instance, part) (holdfast_agent_waiting{${own},part=~"${stuckPart('.+')}"})`,
       for: '1m',
       summary:
-        'The agent on {{ $labels.instance }} has given up, or has been paused for an hour ({{ $labels.part }}).',
+        '{{ $labels.instance }} reports that an agent has given up, or has been paused for an hour ({{ $labels.part }}).',
       section: 'an-agent-has-given-up',
     },
     {

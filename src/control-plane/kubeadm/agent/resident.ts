@@ -38,7 +38,7 @@ import { isVoter, lockStore, ownUrl } from './master/etcd.ts'
 import { ownPause } from './master/own-state.ts'
 import { workingComponents } from './master/restart.ts'
 import { isActive, ownManifests } from './master/static-pods.ts'
-import { publishHostReport } from './node/node-report.ts'
+import { publishHostReport, stuckOnOtherNodes } from './node/node-report.ts'
 import { hostNode } from './node/own-node.ts'
 import { ownReservations } from './node/own-ports.ts'
 
@@ -74,6 +74,7 @@ export async function runResident(): Promise<void> {
       etcdUrls: () => ({ main: ownUrl() }),
       apiserverUrl: () => ownApiserverUrl(ownManifests()),
       recentBackups: () => backupsInFolder(backupsFolder).list(identity.cluster, ignoreUnreadable),
+      othersWaiting: stuckOnOtherNodes,
     })
   }
   await command('systemd-notify', ['--ready'], { env: { NOTIFY_SOCKET: process.env['NOTIFY_SOCKET'] ?? '' } })

@@ -1,14 +1,18 @@
 import { statSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { command } from '../../../../agent/command.ts'
+import { ownApi } from '../../../../agent/node/own-api.ts'
 import { observeVoters, publishReport, writeReport } from '../../../../agent/node/publish-report.ts'
 import { waiting } from '../../../../agent/program.ts'
 import { stoppedFolder } from '../../../../base/constants.ts'
 import { machinePath } from '../../../../base/exec/nspawn.ts'
-import { type Observations, renewAfterMs } from '../../../../kube/api/node-report.ts'
+import { type Observations, renewAfterMs, stuckLabel } from '../../../../kube/api/node-report.ts'
+import type { Node } from '../../../../kube/api/objects.ts'
 import { slotStates } from '../../../../kube/balancer/haproxy-admin.ts'
+import { masterLabel, nameOf } from '../../../../kube/kubeadm/nodes.ts'
 import { inKubernetes, kubernetesFolder } from '../../../../kube/kubeadm/paths.ts'
 import { hostIn, serverIn } from '../../../../kube/kubeadm/static-pod.ts'
+import { stuckPart } from '../../../../state/store/heartbeats.ts'
 import { gatewayIn } from '../../balancer/gateway.ts'
 import { factsArguments, type HostFacts, parseHostFacts } from '../../host/facts.ts'
 import { addressIn } from '../../host/hosts-file.ts'
@@ -26,7 +30,7 @@ import {
 import type { AgentSettings } from '../../host/settings.ts'
 import { workerConfig } from '../../host/worker-config.ts'
 import { ownSettings, textOf } from '../files.ts'
-import { ownUrl } from '../master/etcd.ts'
+import { isLeader, ownUrl } from '../master/etcd.ts'
 import { isActive } from '../master/static-pods.ts'
 import { runningSocket } from './balancer.ts'
 
@@ -51,6 +55,14 @@ export function publishHostReport({ node, role, pool }: AgentSettings): Promise<
       config: role === 'node' && !pool?.length ? await observeConfig().catch(() => undefined) : undefined,
     }),
   })
+}
+
+/** Only the etcd leader reports the spares and workers, so that each raises one alert. */
+export async function stuckOnOtherNodes(): Promise<string[]> {
+  if (!(await isLeader())) return []
+  const api = await ownApi(inKubernetes('admin.conf'))()
+  const { items } = await api.list<Node>(`/api/v1/nodes?limit=20&labelSelector=${stuckLabel},!${masterLabel}`)
+  return items.map((node) => stuckPart(`actions on ${nameOf(node)}`))
 }
 
 /** An agent in a crash loop must not report a healthy worker. */
