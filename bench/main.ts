@@ -28,6 +28,7 @@ import { page } from './page.ts'
 import { recovery } from './recovery.ts'
 import { recycleBin } from './recycle-bin.ts'
 import { replacement } from './replacement.ts'
+import { diagnosis, salvageMemory } from './rescue.ts'
 import {
   allHold,
   type BenchResults,
@@ -65,6 +66,8 @@ const measurements: readonly Measurement[] = [
   idleConverted,
   hostsHealing,
   hostsScale,
+  diagnosis,
+  salvageMemory,
   inspectLarge,
   recycleBin,
   fleet,

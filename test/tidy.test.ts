@@ -71,6 +71,7 @@ const layers = [
 const kubeadmLayers = [
   '.',
   'reboot',
+  'repair',
   'rotation',
   'etcd',
   'steps',
@@ -120,7 +121,7 @@ describe('layers', () => {
       aws: /^src\/(features\/(aws-self-test\/|fleet\/balancers\/dns)|cli\/commands\/aws)/,
       // They ask about this computer: its routes, its machines, and a fleet's network on it.
       local:
-        /^src\/(features\/fleet\/(balancers\/loopback|operations\/network)|cli\/(declare|complete)|operations\/recovery\/restore-cluster)/,
+        /^src\/(features\/fleet\/(balancers\/loopback|operations\/network)|cli\/(declare|complete)|operations\/recovery\/recreate)/,
     }
     const named = importsWhere((from, to) => {
       const cloud = childOf('clouds', to)

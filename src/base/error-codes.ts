@@ -108,7 +108,7 @@ export const errorCodes = {
       'a CA key is missing, the clock is wrong, or a component failed with the new certificates',
     'certificates-expired': [
       badInput,
-      "`host adopt` cannot reach the API because the master's certificates have expired",
+      "`host adopt` needs the API of a cluster with external etcd, but the master's certificates have expired",
     ],
     'nothing-to-undo': [badInput, 'there is no record of a conversion'],
     'host-unreachable': 'a host is unreachable over SSH, or the connection was lost',
@@ -122,6 +122,8 @@ export const errorCodes = {
     'quorum-exists': [badInput, '`recover` is not needed: etcd has quorum'],
     'masters-silent': [conflict, 'unreachable masters could keep running with the old data; see `--gone`'],
     'nothing-left': 'no etcd data or backup is left to recover from, or you must choose one with `--from`',
+    'salvage-inexact':
+      "etcd's only data is damaged, and `recover` needs `--accept-loss` for what it could salvage",
     'recovery-outdated': 'a master or new writes appeared while `recover` ran; run it again',
     'disk-not-mounted': "a host's etcd disk is not mounted, so its data can be neither read nor replaced",
     'member-not-rebuilt': 'a master cannot use its etcd volume',

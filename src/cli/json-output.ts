@@ -138,7 +138,11 @@ type Step = { action: string; where: string; reason: string; beside?: true; [mor
 type Quorum = { voters: number; running: number; needed: number; mayLose: number; quorum: boolean }
 
 // declared: deleted with --keep-volumes
-type Outcome = { cluster: string; state: 'gone' | 'declared' | 'recovered' }
+type Outcome = {
+  cluster: string
+  state: 'gone' | 'declared' | 'recovered'
+  stopped?: string[] // the components that a salvage has left stopped
+}
 
 /*
 ## Events
@@ -529,6 +533,18 @@ type Recovery = {
     reason: string
     from?: string // the copy that --yes would use
   }[]
+  move?: string[] // the steps that follow a master to its new address
+  salvage?: {
+    exact: boolean
+    reasons: string[] // why it is not
+    objects: Record<string, number> // by kind
+    doubts: {
+      key: string
+      doubt: 'may have been deleted' | 'may be garbled' | 'may be outdated' | 'is lost'
+    }[]
+    decoded?: number // missing if no scratch apiserver could run
+    unchecked?: string[] // the kinds that it cannot read
+  }
 }
 
 /*

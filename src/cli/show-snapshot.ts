@@ -1,6 +1,6 @@
 import { printable } from '../base/printable.ts'
 import type { FieldChange, NamespaceDiff } from '../features/snapshots/diff.ts'
-import type { RestoredObject } from '../features/snapshots/restore.ts'
+import type { RestoredObject } from '../features/snapshots/restore-objects.ts'
 import { counted } from '../spec/nearest.ts'
 import { asText } from './print.ts'
 

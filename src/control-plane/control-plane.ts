@@ -12,6 +12,7 @@ import type { Genesis } from '../core/quorum/records.ts'
 import type { Copy, Recovery, RemainingEtcd } from '../core/quorum/recovery.ts'
 import type { PlanStep } from '../core/steps.ts'
 import type { KubeConnection } from '../kube/api/api.ts'
+import type { SalvageReport } from '../kube/etcd/salvage/salvage.ts'
 import type { EtcdAccess, MemberStatus } from '../kube/etcd/view.ts'
 import type { ClusterSpec, Declaration, EtcdName } from '../spec/types.ts'
 import type { Backup } from '../state/backups/backup.ts'
@@ -168,6 +169,28 @@ export interface Upkeep {
   /** @throws InvalidInputError if the masters cannot be upgraded to this Kubernetes version */
   checkUpgrade(version: string): Promise<void>
   renewCertificates(master: Machine, progress: Progress): Promise<void>
+  /** Undefined if the agents replace expired certificates by themselves. Changes nothing. */
+  planRenewal?(): Promise<Renewal>
+}
+
+export interface RepairStep {
+  title: string
+  run(progress: Progress): Promise<void>
+}
+
+/** The plan for a cluster whose API may be down. Each step is safe to repeat. */
+export interface Repair {
+  /** These need no API. */
+  steps: RepairStep[]
+  /** etcd then has to be rebuilt. */
+  losesQuorum?: boolean
+  finishing: RepairStep[]
+  notes: string[]
+}
+
+export interface Renewal extends Repair {
+  /** The masters whose own certificates it renews. */
+  renewed: string[]
 }
 
 /** Backs up and recovers etcd. */
@@ -245,6 +268,14 @@ export interface DataSurvey {
   canPreviewSpace?: boolean
   /** Starts the next generation of these etcd clusters. It can be killed at any moment and run again. */
   rebuild(etcds: readonly LostEtcd[], dependencies: RebuildContext): Promise<void>
+  /** Set if the decision uses damaged data. Salvages a copy of it into this file. */
+  salvage?: ((file: string) => Promise<SalvageReport & { encryption: string | undefined }>) | undefined
+  /** Stops the control planes ahead of `rebuild`. */
+  stop?(): Promise<unknown>
+  /** Whether an inexact salvage has left the controller-manager stopped. Call it after `rebuild`. */
+  holdsControllers?(): Promise<boolean>
+  /** Set if a master may have a new address. Changes nothing. */
+  planMove?: (() => Promise<Repair | undefined>) | undefined
   /** Resumes the agents if `rebuild` was killed after pausing them but before changing anything. */
   resume(): Promise<void>
 }
@@ -256,6 +287,8 @@ export interface RebuildContext {
   refuseLostLock(): Promise<void>
   /** The operator chose to discard every write since a backup, even if the cluster has quorum. */
   isRollback: boolean
+  /** The salvage that the operator has seen and accepted. */
+  salvage?: { isExact: boolean; omit: readonly string[] } | undefined
 }
 
 /** The old members may have accepted writes that a recovery's new data lacks. */

@@ -35,8 +35,11 @@ export async function replaceOldTokens(api: KubeApi, signingKeyPem: string): Pro
 }
 
 /** metrics-server connects to kubelets, and reads their CA only at startup. */
-export async function restartMetricsServer(api: KubeApi): Promise<void> {
-  const path = '/apis/apps/v1/namespaces/kube-system/deployments/metrics-server'
+export const restartMetricsServer = (api: KubeApi): Promise<void> => restartDeployment(api, 'metrics-server')
+
+/** Does nothing unless kube-system has it. */
+export async function restartDeployment(api: KubeApi, name: string): Promise<void> {
+  const path = `/apis/apps/v1/namespaces/kube-system/deployments/${name}`
   if (!(await api.tryGet(path))) return
   const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
   // With Holdfast's usual field manager, a Deployment that a user created would look as if agents had installed it.

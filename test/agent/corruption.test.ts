@@ -34,6 +34,7 @@ test.each([
   ['a record that is none', zap('fatal', 'discovery failed', 'proto: illegal wireType 7')],
   ['a log that does not say whose it is', 'panic: cannot use none as id'],
   ['a page that is another', 'panic: assertion failed: Page expected to be: 5, but self identifies as 0'],
+  ['torn pages', 'panic: freepages: failed to get all reachable pages (key[3]=(hex)00 on leaf page(231)'],
   ['a database that ends too soon', 'fatal error: fault'],
   ['a backend that cannot be recovered', zap('panic', 'failed to recover v3 backend from snapshot')],
   ['Go’s own words', 'panic: freelist: 12 already freed'],
@@ -112,3 +113,13 @@ test.each(['stamp', of('main', 1), 'kube-system_etcd-main-node-1_new'])(
     expect(await findCorruption('main', join(folder, 'stamp'), folder)).toBeUndefined()
   },
 )
+
+test.each([
+  ['go.etcd.io/bbolt/internal/common.UnsafeByteSlice(...)', true],
+  ['go.etcd.io/etcd/server/v3/lease.(*lessor).Grant(...)', false],
+])('a runtime error in %s', async (frame, isCorrupt) => {
+  const panic = 'panic: runtime error: slice bounds out of range [::5760309078] with length 2147483647'
+  const folder = await logs({ [of('main')]: [panic, '', 'goroutine 123 [running]:', frame] })
+
+  expect((await findCorruption('main', '/no/stamp', folder)) !== undefined).toBe(isCorrupt)
+})

@@ -16,6 +16,7 @@ const corruptionPatterns = [
   /tocommit\(\d+\) is out of range/,
   // The database. The last two patterns indicate a truncated file.
   /invalid database|database checksum|freelist|version mismatch.*bolt|panic: assertion failed|page \d+ already freed/i,
+  /freepages: |failed to unmarshal mvccpb/,
   /fatal error: fault|unexpected fault address/,
   // Snapshots, and files that do not match each other.
   /failed to find .* snapshot|missing consistent index|consistent_index\(\d+\) is older/i,
@@ -34,6 +35,9 @@ const systemErrors =
 
 /** etcd 3.7 crashes when its write-ahead log has no valid snapshot record. */
 const crash = /nil pointer dereference(\n.*){0,8}etcdserver\.bootstrap\(/
+
+/** Garbage in a page can cause any of Go's runtime errors. */
+const crashInPages = /panic: runtime error: .*out of range.*(\n.*){1,4}go\.etcd\.io\/bbolt\b/
 
 /**
  * Finds the line in the newest etcd log that reports corruption; undefined if there is none. Logs older than the
@@ -70,6 +74,7 @@ async function searchLogs(name: string, stampFile: string, podLogs: string): Pro
   if (!newest || newest.time < (await changedAt(stampFile))) return undefined
   const text = await tailOf(newest.path)
   if (crash.test(text)) return 'etcd crashes while reading its write-ahead log'
+  if (crashInPages.test(text)) return 'etcd crashes while reading the pages of its database'
   const line = text
     .split('\n')
     .findLast(

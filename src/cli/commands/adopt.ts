@@ -23,8 +23,8 @@ interface AdoptFlags extends LoginFlags {
 
 const examples = `
 HOST is a master or a spare. The other nodes use the same SSH settings, by name from ~/.ssh/config,
-by address, or through HOST. Nothing on them is changed. A cluster that Holdfast already manages can
-be adopted from any workstation, even while its API is down.
+by address, or through HOST. Nothing on them is changed. It works from any workstation, and also
+while the API is down.
 
 Examples:
   holdfast host adopt ubuntu@10.0.0.1 --cluster shop
@@ -57,7 +57,7 @@ export function registerAdopt(parent: CliCommand, cli: Cli): void {
   const command = parent.subcommand('adopt <HOST>', 'Manage an existing kubeadm cluster over SSH.', examples)
   withLoginOptions(command.alias('connect').withOutput())
     .option('--host <node=address>', 'SSH address of another node; can be repeated', addressOfNode)
-    .option('--renew-certificates', "renew HOST's certificates first if they have expired")
+    .option('--renew-certificates', "also run `certs renew` if HOST's certificates have expired")
     .run(async (options: AdoptFlags, host: string) => {
       const { address, ssh } = loginOf(host, options)
       const { adoptCluster } = await import('../../operations/hosts/adopt.ts')
@@ -131,7 +131,7 @@ function adoptedText(
   const workers = nodes.filter(({ member, unreachable }) => !member && !unreachable)
   const names = [...masters, ...workers].slice(0, 3).map(({ name }) => name)
   const next = apiError
-    ? `The API is not available. ${apiError}\n${diagnosis ? `${diagnosis}\n` : ''}If etcd has lost quorum, see what is left with \`holdfast recover ${cluster}\`.\n`
+    ? `${diagnosis ?? `The API is not available. ${apiError}\nIf etcd has lost quorum, see what is left with \`holdfast recover ${cluster}\`.`}\n`
     : masters.length === 1 && names.length === 3 && !masters[0]?.usesExternalEtcd
       ? `It has one master. See how to make it highly available:\n  holdfast ${convert} ${cluster} --masters ${names.join(',')}\n`
       : `Check it with \`holdfast validate cluster ${cluster}\`.\n`

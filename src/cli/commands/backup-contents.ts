@@ -116,7 +116,7 @@ async function diff(
 ): Promise<void> {
   const namespace = checkedNamespace(options.namespace, '--namespace', 'Add --namespace.')
   const [{ diffWithSnapshot }, { diffText }] = await Promise.all([
-    import('../../features/snapshots/restore.ts'),
+    import('../../features/snapshots/restore-objects.ts'),
     import('../show-snapshot.ts'),
   ])
   const choice = { word, wanted: { namespace, objects: [] } }
@@ -141,15 +141,15 @@ async function restore(cli: Cli, options: RestoreOptions, word: string | undefin
     waitMs: options.wait,
     yes: !!options.yes,
   }
-  const [{ restoreFromSnapshot }, { restoreText }] = await Promise.all([
-    import('../../features/snapshots/restore.ts'),
+  const [{ restoreObjects }, { restoreText }] = await Promise.all([
+    import('../../features/snapshots/restore-objects.ts'),
     import('../show-snapshot.ts'),
   ])
   const result = await withSides(cli, options, { word, wanted: scope }, async (operation, sides, source) => ({
     ...source,
     namespace: scope.as ?? scope.namespace,
     done: scope.yes,
-    objects: await restoreFromSnapshot(operation, sides, scope),
+    objects: await restoreObjects(operation, sides, scope),
   }))
   printResult(cli, options, result, restoreText(await titleOf(result), result.objects, result.done))
   if (result.objects.some(({ error }) => error !== undefined)) cli.exitCode = exitCodes.failed

@@ -116,9 +116,19 @@ ${examples}`,
     .subcommand(
       'renew [NAME]',
       'Renew the masters’ certificates now, instead of when they are about to expire.',
+      `
+It acts without --yes. On existing hosts it needs no API, and also replaces the expired certificates of
+kubelets and CAs. Each CA keeps its key.`,
     )
-    .runOnCluster(async (name, options) => {
-      const { renewCertificates } = await import('../../operations/certs/certificates.ts')
+    .option('--dry-run', 'only show the plan')
+    .runOnCluster(async (name, options: CommonOptions & { dryRun?: boolean }) => {
+      const { describeRenewal, planRenewal, renewCertificates } = await import(
+        '../../operations/certs/certificates.ts'
+      )
+      if (options.dryRun) {
+        const plan = await cli.operateOnRunning(options, name, (_, cluster) => planRenewal(cluster))
+        return cli.io.out(`${describeRenewal(plan).join('\n')}\n`)
+      }
       await cli.operateOnRunning(options, name, (operation) => renewCertificates(operation, name))
       cli.io.out(`The masters of ${cli.colours.bold(name)} have new certificates.\n`)
     })

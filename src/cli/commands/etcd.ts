@@ -100,15 +100,15 @@ function registerRestore(etcd: CliCommand, cli: Cli): void {
         keyFile: options.key && resolve(cli.io.cwd, options.key),
         backUpFirst: options.backup,
       }
-      const { planRestore, restoreBackup } = await import('../../operations/recovery/restore.ts')
+      const { planRollback, rollBack } = await import('../../operations/recovery/roll-back.ts')
       if (options.yes) {
-        const undo = await cli.operate(options, (operation) => restoreBackup(operation, name, id, how))
+        const undo = await cli.operate(options, (operation) => rollBack(operation, name, id, how))
         cli.io.out(`Restored ${id} of ${cli.colours.bold(name)}.\n`)
         if (undo) cli.io.out(`To undo it: ${undo}\n`)
         return
       }
       const { backup, isOwn, lostWrites } = await cli.operateOn(options, name, (operation, cluster) =>
-        planRestore(operation, cluster, id, how),
+        planRollback(operation, cluster, id, how),
       )
       const lost = lostWrites === undefined ? 'All writes' : `${lostWrites} writes`
       const age = inUnits(Date.now() - Date.parse(backup.takenAt))

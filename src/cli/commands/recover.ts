@@ -1,20 +1,27 @@
 import { resolve } from 'node:path'
 import type { DataSurvey } from '../../control-plane/control-plane.ts'
 import { mayBeNewer } from '../../core/quorum/recovery.ts'
+import type { Operation } from '../../operations/operation.ts'
+import type { RecoveryPlan } from '../../operations/recovery/recover.ts'
+import type { SnapshotReader } from '../../operations/recovery/salvage.ts'
+import { describeRepair } from '../../operations/repair.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { goneOption, keyOption } from '../options.ts'
 import { isTable, printResult, renderTable } from '../print.ts'
+import { salvageAsData, salvageText } from '../show-salvage.ts'
 
 interface RecoverOptions extends CommonOptions {
   from?: string
   gone?: string[]
   key?: string
+  acceptLoss?: boolean
   yes?: boolean
 }
 
 const examples = `
-Use this if a majority of the masters lost their etcd data. It refuses to run while etcd has quorum.
+Use this if a majority of the masters lost their etcd data. It replaces no data while etcd has quorum.
+On existing hosts, it also salvages damaged data, and follows a master to its new address.
 
 Examples:
   holdfast recover try              List surviving members and backups
@@ -28,41 +35,79 @@ export function registerRecover(program: CliCommand, cli: Cli): void {
     .option('--from <source>', 'the machine or backup to recover from')
     .addOption(goneOption())
     .addOption(keyOption())
+    .option('--accept-loss', 'use salvaged data although it may not be exact')
     .option('-y, --yes', 'recover the cluster')
     .runOnCluster(async (name, options: RecoverOptions) => {
-      const [{ recoverCluster, refuseIfNeedless }, { checkBackups, surveyData }] = await Promise.all([
-        import('../../operations/recovery/recover.ts'),
-        import('../../operations/recovery/rebuild.ts'),
-      ])
-      const { from, gone, yes = false } = options
+      const [{ planRecovery, recoverCluster, refuseIfNeedless }, { checkBackups, surveyData }] =
+        await Promise.all([
+          import('../../operations/recovery/recover.ts'),
+          import('../../operations/recovery/rebuild.ts'),
+        ])
+      const { from, gone, acceptLoss: acceptsLoss, yes = false } = options
       const keyFile = options.key && resolve(cli.io.cwd, options.key)
       if (!yes) {
-        const left = await cli.operateOnRunning(options, name, (operation, cluster) =>
-          surveyData(operation, cluster, { chosen: from, gone }),
+        const plan = await cli.operateOnRunning(options, name, async (operation, cluster) =>
+          planRecovery(
+            operation,
+            await surveyData(operation, cluster, { chosen: from, gone }),
+            reader(operation),
+          ),
         )
-        printResult(cli, options, surveyAsData(left), surveyTable(left))
+        printResult(cli, options, planAsData(plan), planText(plan))
         if (!isTable(options)) return
-        await cli.operateOn(options, name, async (operation, cluster) => {
-          await refuseIfNeedless(operation, left, from)
-          await checkBackups(operation, cluster, left, { keyFile })
-        })
-        cli.io.out(`\nTo recover ${name}, add --yes.\n`)
+        if (!plan.onlyMoves)
+          await cli.operateOn(options, name, async (operation, cluster) => {
+            await refuseIfNeedless(operation, plan.survey, from)
+            await checkBackups(operation, cluster, plan.survey, { keyFile })
+          })
+        cli.io.out(
+          `\nTo recover ${name}, add --yes${plan.salvage?.isExact === false ? ' --accept-loss' : ''}.\n`,
+        )
         return
       }
-      const show = (left: DataSurvey): void => cli.io.err(surveyTable(left))
-      await cli.operate(options, (operation) =>
-        recoverCluster(operation, name, { from, gone, keyFile, show }),
+      const show = (plan: RecoveryPlan): void => cli.io.err(planText(plan))
+      const { isHeld } = await cli.operate(options, (operation) =>
+        recoverCluster(operation, name, {
+          from,
+          gone,
+          keyFile,
+          acceptsLoss,
+          show,
+          readBack: reader(operation),
+        }),
       )
+      const held = `Its controller-manager is stopped, because it would delete objects whose owners are missing.
+Check your objects with kubectl, then run \`holdfast component start ${name} kube-controller-manager\`.\n`
       printResult(
         cli,
         options,
-        { cluster: name, state: 'recovered' },
-        `Recovered cluster ${cli.colours.bold(name)}.\n`,
+        { cluster: name, state: 'recovered', ...(isHeld && { stopped: ['kube-controller-manager'] }) },
+        `Recovered cluster ${cli.colours.bold(name)}.\n${isHeld ? held : ''}`,
       )
     })
 }
 
-export const surveyAsData = ({ cluster, etcds }: DataSurvey) => ({
+const reader =
+  (operation: Operation): SnapshotReader =>
+  async (...snapshot) =>
+    (await import('../../features/snapshots/read-back.ts')).readBack(operation, ...snapshot)
+
+export const planAsData = ({ survey, move, salvage }: RecoveryPlan) => ({
+  ...surveyAsData(survey),
+  ...(move && { move: [...move.steps, ...move.finishing].map(({ title }) => title) }),
+  ...(salvage && { salvage: salvageAsData(salvage) }),
+})
+
+function planText({ survey, move, onlyMoves, salvage }: RecoveryPlan): string {
+  const steps = move ? describeRepair(move, onlyMoves ? [] : ['Rebuild etcd from the marked copy']) : []
+  return [
+    onlyMoves ? '' : surveyTable(survey),
+    salvage ? salvageText(salvage) : '',
+    ...steps.map((line) => `${line}\n`),
+  ].join('')
+}
+
+const surveyAsData = ({ cluster, etcds }: DataSurvey) => ({
   cluster,
   etcds: etcds.map(({ etcd, voters, answering, quorum, copies, decision }) => ({
     etcd,

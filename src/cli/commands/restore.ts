@@ -38,7 +38,7 @@ export function registerRestore(program: CliCommand, cli: Cli): void {
     .option('-y, --yes', 'create the cluster')
     .run(async (options: RestoreOptions, argument?: string) => {
       const { openLostCluster } = await import('../../operations/recovery/lost-cluster.ts')
-      const { restoreCluster } = await import('../../operations/recovery/restore-cluster.ts')
+      const { recreateCluster } = await import('../../operations/recovery/recreate.ts')
       const inside = (path: string): string => resolve(cli.io.cwd, path)
       await cli.operate(options, async (operation) => {
         const lost = await openLostCluster(operation, {
@@ -54,7 +54,7 @@ export function registerRestore(program: CliCommand, cli: Cli): void {
         const { backup, declaration } = lost
         const name = cli.colours.bold(backup.cluster)
         if (options.yes) {
-          const { context } = await restoreCluster(operation, lost)
+          const { context } = await recreateCluster(operation, lost)
           cli.io.out(`Restored cluster ${name} from ${backup.id}. Its kubectl context is ${context}.\n`)
           return
         }

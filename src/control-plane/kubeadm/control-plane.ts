@@ -25,6 +25,9 @@ import { borrowedBackupKey, readSpecCache } from './host/revision.ts'
 import type { Access } from './observe/access.ts'
 import { keyHistoryIn } from './pki/key-history.ts'
 import { snapshotKeyFile, snapshotKeyOf } from './pki/snapshot-key.ts'
+import { planMove } from './repair/move.ts'
+import { planRenewal } from './repair/renewal.ts'
+import type { Move } from './revisions/moves.ts'
 import { kubeadmRotation } from './rotation/rotate.ts'
 import { renewCertificates } from './steps/masters.ts'
 import { provideEtcdutl } from './steps/start-agents.ts'
@@ -37,6 +40,8 @@ export interface KubeadmCluster {
   fastAccess: Access
   /** Drops all cached clients. */
   reconnect(): StepContext
+  /** Tells the other operators about new addresses. */
+  publishMoves(moves: readonly Move[]): Promise<void>
   home: Home
   report: Report
 }
@@ -49,6 +54,7 @@ export function kubeadmControlPlane({
   declaration,
   fastAccess,
   reconnect,
+  publishMoves,
   home,
   report,
 }: KubeadmCluster): ControlPlane {
@@ -114,7 +120,8 @@ export function kubeadmControlPlane({
     },
     // An administrator may have installed any version, and the plan checks the rest.
     checkUpgrade: async () => {},
-    renewCertificates: ({ id }, progress) => renewCertificates({ ...context, progress }, [id]),
+    renewCertificates: ({ id }, progress) => renewCertificates({ ...reconnect(), progress }, [id]),
+    planRenewal: () => planRenewal(reconnect),
     async backUp(_, manual) {
       await createKeys()
       const { host, url } = await masterForBackup()
@@ -138,7 +145,9 @@ export function kubeadmControlPlane({
     },
     async surveyData(request) {
       await refuseExternalEtcd(context.masters)
-      return request.asStep(() => surveyHosts(context, request, report))
+      return request.asStep(() =>
+        surveyHosts(reconnect(), request, report, () => planMove(reconnect, publishMoves)),
+      )
     },
   }
 }

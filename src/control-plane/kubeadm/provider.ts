@@ -21,6 +21,7 @@ import { refuseExternalEtcd } from './host/external-etcd.ts'
 import { type Access, openAccess } from './observe/access.ts'
 import { fetchEvents, fetchRepairs } from './observe/events.ts'
 import { planKubeadm } from './plan/plan.ts'
+import { publishMoves } from './revisions/publish.ts'
 import { type HostRevisions, hostRevisions } from './revisions/revisions.ts'
 import { surveySpec } from './revisions/sync.ts'
 import { changeHosts } from './steps/change-hosts.ts'
@@ -113,6 +114,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
         fastAccess: access(cluster, true),
         home,
         report,
+        publishMoves: (moves) => publishMoves(revisions.context, cluster.metadata.name, moves),
         reconnect() {
           accesses.clear()
           return contextOf(cluster)

@@ -1,6 +1,16 @@
 import { andList, truncated } from '../../spec/nearest.ts'
 import { type Certificate, controlPlane, type Facts, type HostFacts } from './facts.ts'
-import { type Fault, type Fix, moveAside, type Rule, restartKubelet, restartPods, sudo } from './finding.ts'
+import {
+  type Fault,
+  type Fix,
+  isRepairable,
+  moveAside,
+  type Rule,
+  restartKubelet,
+  restartPods,
+  sudo,
+  withHoldfast,
+} from './finding.ts'
 import { writeKubeconfig } from './kubeadm.ts'
 
 /** Faults of certificates, and of the clock that they are checked against. */
@@ -77,6 +87,19 @@ function invalidOn(host: HostFacts, facts: Facts, isOfKind: (name: string) => bo
 
 const keyOf = ({ authority }: Certificate): string => authority.replace(/crt$/, 'key')
 
+const renewAll = (facts: Facts): Fix => ({
+  advice:
+    'Renew the certificates of all nodes. Each CA keeps its key. `kubeadm certs renew` covers neither a CA nor a kubelet.',
+  commands: withHoldfast(facts, 'certs renew'),
+})
+
+/** The kubelets of the other nodes, which were not examined, have then expired too. */
+const needsAllNodes = (host: HostFacts, facts: Facts): boolean =>
+  isRepairable(facts) &&
+  [['ca'], ['kubelet', 'apiserver']].some((names) =>
+    names.every((name) => invalidOn(host, facts, (one) => one === name)),
+  )
+
 const authorities: Rule = (host, facts) => {
   const found = invalidOn(host, facts, (name) => name === 'ca')
   if (!found) return undefined
@@ -86,11 +109,13 @@ const authorities: Rule = (host, facts) => {
     when: 'now',
     problem: `a CA on ${host.name} has expired`,
     evidence: found.evidence,
-    fix: {
-      advice:
-        'Sign each CA again with its own key and subject, copy it to every node and kubeconfig, and then renew the other certificates. Do not create a new CA. `kubeadm certs renew` alone does not help.',
-      commands: [],
-    },
+    fix: !isRepairable(facts)
+      ? {
+          advice:
+            'Sign each CA again with its own key and subject, copy it to every node and kubeconfig, and then renew the other certificates. Do not create a new CA. `kubeadm certs renew` alone does not help.',
+          commands: [],
+        }
+      : renewAll(facts),
   }
 }
 
@@ -110,14 +135,16 @@ const ofControlPlane: Rule = (host, facts) => {
     when: 'now',
     problem: `certificates on ${host.name} ${hasExpired ? 'have expired' : 'are not valid yet'}`,
     evidence,
-    fix: {
-      advice: `${offline.length > 0 ? `Put ${andList(offline)} into /etc/kubernetes first. ` : ''}Renew them, then copy /etc/kubernetes/admin.conf to wherever you use it.`,
-      commands: [
-        sudo('cp', '-a', '--backup=t', '-T', '/etc/kubernetes', '/etc/kubernetes.before-fix'),
-        sudo('kubeadm', 'certs', 'renew', isOnlyAdmin ? 'admin.conf' : 'all'),
-        ...restart,
-      ],
-    },
+    fix: needsAllNodes(host, facts)
+      ? renewAll(facts)
+      : {
+          advice: `${offline.length > 0 ? `Put ${andList(offline)} into /etc/kubernetes first. ` : ''}Renew them, then copy /etc/kubernetes/admin.conf to wherever you use it.`,
+          commands: [
+            sudo('cp', '-a', '--backup=t', '-T', '/etc/kubernetes', '/etc/kubernetes.before-fix'),
+            sudo('kubeadm', 'certs', 'renew', isOnlyAdmin ? 'admin.conf' : 'all'),
+            ...restart,
+          ],
+        },
   }
 }
 
@@ -159,7 +186,10 @@ const ofKubelet: Rule = (host, facts): Fault | undefined => {
         ? ['The kubelet blames bootstrap-kubelet.conf, which is not the cause.']
         : []),
     ],
-    fix: kubeletFix(host),
+    fix:
+      needsAllNodes(host, facts) || (host.role === 'worker' && isRepairable(facts))
+        ? renewAll(facts)
+        : kubeletFix(host),
   }
 }
 

@@ -1,7 +1,7 @@
 import { andList, counted } from '../../spec/nearest.ts'
 import { majority } from '../quorum/majority.ts'
 import type { Facts, HostFacts } from './facts.ts'
-import { type Fault, type Fix, quoted, type Rule, sudo, withHoldfast } from './finding.ts'
+import { type Fault, type Fix, isRepairable, quoted, type Rule, sudo, withHoldfast } from './finding.ts'
 import { hostAt, isBroken, podOf } from './links.ts'
 
 /** Faults of etcd's data and its cluster. */
@@ -27,6 +27,12 @@ function dataFix(host: HostFacts, facts: Facts): Fix {
     return {
       advice: `The other members have the data. Remove this member from etcd, and let it join again with an empty directory. ${keep}`,
       commands: [],
+    }
+  if (damageOn(host) && isRepairable(facts) && (host.etcd?.peers.length ?? 0) <= 1)
+    return {
+      advice:
+        'Salvage it. That keeps the damaged data, and stops for your choice if there is a backup or the result is not exact.',
+      commands: withHoldfast(facts, 'recover', '--yes'),
     }
   return {
     advice: `${keep} Then see which members and backups are left.`,
@@ -126,9 +132,10 @@ const blockedPeer: Rule = (host, facts) => {
   }
 }
 
-const quorumFix = (names: string, facts: Facts): Fix => ({
-  advice: `Start ${names}, and the cluster returns by itself. Only if that is impossible, see what a recovery would keep.`,
-  commands: withHoldfast(facts, 'recover'),
+/** @param isLossless each of two members has every acknowledged write */
+const quorumFix = (names: string, facts: Facts, isLossless: boolean): Fix => ({
+  advice: `Start ${names}, and the cluster returns by itself. Only if that is impossible, ${isLossless ? 'continue with one master' : 'see what a recovery would keep'}.`,
+  commands: withHoldfast(facts, 'recover', isLossless ? '--yes' : ''),
 })
 
 /** Members whose hosts could be examined have their own causes. Only the first master that knows of others reports them. */
@@ -163,7 +170,7 @@ const absentMembers: Rule = (host, facts): Fault | undefined => {
       `It has ${counted(members.length, 'member')}, and needs ${majority(members.length)} of them.`,
       ...evidence,
     ],
-    fix: quorumFix(names, facts),
+    fix: quorumFix(names, facts, members.length === 2),
   }
 }
 
@@ -185,11 +192,11 @@ const absentPeers: Rule = (host, facts) => {
     when: 'now',
     problem: `etcd has probably lost quorum: it needs ${names}`,
     evidence: [`It logs no error. Its database lists ${names}, which may also be former members.`],
-    fix: quorumFix(names, facts),
+    fix: quorumFix(names, facts, peers.length === 2),
   }
 }
 
-const emptyCluster: Rule = (host) => {
+const emptyCluster: Rule = (host, facts) => {
   const { emptySign, unmounted, folder, isNew } = host.etcd ?? {}
   if (!emptySign || unmounted || host.isMachine) return undefined
   return {
@@ -201,11 +208,11 @@ const emptyCluster: Rule = (host) => {
       `For the kubeadm-config ConfigMap, the API says: ${emptySign}`,
       isNew
         ? `${folder} was created since the host booted, so etcd has started without its data.`
-        : 'Either etcd has started without its data, or the permissions of admin.conf were deleted.',
+        : 'Either etcd has started without its data or on damaged data, or the permissions of admin.conf were deleted.',
     ],
     fix: {
-      advice: `Stop the kubelets of the other nodes, so that their pods keep running. Look for a disk that belongs on ${folder}, and otherwise restore a backup.`,
-      commands: [],
+      advice: `Stop the kubelets of the other nodes, so that their pods keep running. Look for a disk that belongs on ${folder}, and otherwise see what is left of the data.`,
+      commands: withHoldfast(facts, 'recover'),
     },
   }
 }

@@ -48,7 +48,7 @@ export interface HostFacts {
   pods: Pod[]
   /** Control plane manifests outside kubelet's directory, newest first. */
   copies: ManifestCopy[]
-  /** The fingerprint of the cluster's CA. */
+  /** Identifies the cluster's CA by its key. */
   authority?: string | undefined
   certificates: Certificate[]
   /** Which of kubeadm's files exist in /etc/kubernetes, such as `pki/ca.key`. */

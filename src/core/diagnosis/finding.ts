@@ -66,6 +66,16 @@ export const withHoldfast = ({ cluster, adoption }: Facts, command: string, flag
   ['holdfast', command, cluster, flags].filter(Boolean).join(' '),
 ]
 
+/** Whether `host adopt` would accept the cluster without its API, which Holdfast's repairs need. */
+export const isRepairable = ({ hosts }: Facts): boolean =>
+  hosts.some(
+    ({ isMachine, etcd, files, kubelet }) =>
+      !isMachine &&
+      etcd &&
+      files.includes('pki/ca.key') &&
+      Number(/1\.(\d+)/.exec(kubelet.version ?? '')?.[1] ?? 99) >= 32,
+  )
+
 export function ago(seconds: number): string {
   const units = { day: 86_400, hour: 3_600, minute: 60 }
   const [unit, size] = Object.entries(units).find(([, one]) => seconds >= 2 * one) ?? ['second', 1]

@@ -4,12 +4,14 @@ import {
   ago,
   edit,
   type Fault,
+  isRepairable,
   quoted,
   type Rule,
   restartKubelet,
   restartPods,
   shellWord,
   sudo,
+  withHoldfast,
 } from './finding.ts'
 import { isBroken, linksOf, podOf } from './links.ts'
 
@@ -128,11 +130,13 @@ const manualMount: Rule = ({ name, etcd }) => {
   }
 }
 
-const changedAddress: Rule = (host) => {
+const changedAddress: Rule = (host, facts) => {
   const { name, addresses, device, etcd } = host
   const old = etcd?.address ?? ''
   if (!/^[\d.]+$/.test(old) || addresses.length === 0 || addresses.includes(old)) return undefined
   const own = addresses.filter((one) => /^(?!127\.)[\d.]+$/.test(one))
+  const giveBack = `If no other machine has ${old} now, give it back to this host, also in its network configuration or DHCP.`
+  const subnetOf = (address: string): string => address.replace(/\d+$/, '')
   return {
     id: 'address-changed',
     link: 'host',
@@ -142,10 +146,20 @@ const changedAddress: Rule = (host) => {
       `Its manifests, certificates and etcd member use ${old}, but it has ${andList(own) || 'no address'}.`,
       ...logged(host, /cannot assign requested address/),
     ],
-    fix: {
-      advice: `If no other machine has ${old} now, give it back to this host, also in its network configuration or DHCP.`,
-      commands: [sudo('ip', 'address', 'add', `${old}/32`, 'dev', device ?? 'lo'), restartKubelet],
-    },
+    fix: isRepairable(facts)
+      ? {
+          advice: `${giveBack} Otherwise move the cluster to the new address.`,
+          // Another network may be only what is left after a link has failed.
+          commands: withHoldfast(
+            facts,
+            'recover',
+            own.some((one) => subnetOf(one) === subnetOf(old)) ? '--yes' : '',
+          ),
+        }
+      : {
+          advice: giveBack,
+          commands: [sudo('ip', 'address', 'add', `${old}/32`, 'dev', device ?? 'lo'), restartKubelet],
+        },
   }
 }
 

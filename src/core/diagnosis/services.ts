@@ -6,7 +6,6 @@ import {
   edit,
   type Fault,
   type Fix,
-  moveAside,
   quoted,
   type Rule,
   replace,
@@ -183,8 +182,8 @@ function configFix(host: HostFacts, isApiUp: boolean): Fix {
   return {
     advice: `${isMissing ? 'Restore' : 'Correct it, or restore'} it from the cluster's copy.`,
     commands: [
-      ...(isMissing ? [] : [moveAside(configFile)]),
-      `${sudo('kubectl', `--kubeconfig=${host.endpoint?.kubeconfig}`, '--namespace=kube-system', 'get', 'configmap', 'kubelet-config', '--output=jsonpath={.data.kubelet}')} | ${sudo('tee', configFile)} >/dev/null`,
+      `${sudo('kubectl', `--kubeconfig=${host.endpoint?.kubeconfig}`, '--namespace=kube-system', 'get', 'configmap', 'kubelet-config', '--output=jsonpath={.data.kubelet}')} | ${sudo('tee', `${configFile}.new`)} >/dev/null`,
+      `${sudo('test', '-s', `${configFile}.new`)} && ${sudo('mv', '--backup=t', `${configFile}.new`, configFile)}`,
       restartKubelet,
     ],
   }

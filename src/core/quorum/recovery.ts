@@ -17,7 +17,7 @@ export interface Copy {
   isOnWorker?: boolean
   /** On existing hosts: when it was last written. */
   writtenMs?: number | undefined
-  /** On existing hosts: why its database cannot be read. Then `generation` is only a lower bound. */
+  /** On existing hosts: why its data needs a salvage. Then `generation` is only a lower bound. */
   unreadable?: string
 }
 
@@ -81,10 +81,13 @@ export function decideRecovery<C extends Copy>(left: RemainingEtcd<C>, chosen?: 
     const doubt = `former master ${nameOf(copies, former)} may have the newest data, unless that is from another etcd cluster`
     return { do: 'stop', reason: `etcd ${etcd} has lost quorum, and ${doubt}. Choose a copy with --from` }
   }
-  const unread = copies.find((copy) => mayBeNewer(copy, from))
+  // The only copy is salvaged.
+  const unread = copies.length > 1 ? copies.find((copy) => mayBeNewer(copy, from)) : undefined
   if (chosen === undefined && unread) {
+    const intact = copies.find((copy) => !copy.unreadable)
     const doubt = `the database in ${nameOf(copies, unread)} cannot be read, but may have the newest writes`
-    return { do: 'stop', reason: `etcd ${etcd} has lost quorum, and ${doubt}. Choose a copy with --from` }
+    const choice = `Choose a copy with --from: ${intact ? `${nameOf(copies, intact)} is intact, and ` : ''}a damaged one is salvaged`
+    return { do: 'stop', reason: `etcd ${etcd} has lost quorum, and ${doubt}. ${choice}` }
   }
   const known = copies.find((copy) => !isFromOtherCluster(copies, copy))
   if (chosen === undefined && known && known !== from) {
@@ -125,8 +128,9 @@ const isFromOtherCluster = (ranked: readonly Copy[], copy: Copy): boolean =>
 /** Unlike a copy's rank, this name is stable across an interrupted recovery. */
 const fullNameOf = ({ where, term, index }: Copy): string => `${where}:${term}/${index}`
 
-/** The copy that `--from` specifies. A machine's name alone means its best copy. */
+/** The copy that `--from` specifies. A machine's name alone means its best copy, or its own data if that cannot be ranked. */
 export const findCopy = <C extends Copy>(ranked: readonly C[], name: string | undefined): C | undefined =>
+  ranked.find(({ where, kind, unreadable }) => where === name && kind === 'member' && unreadable) ??
   ranked.find((copy) => copy.where === name || fullNameOf(copy) === name)
 
 export const nameOf = (ranked: readonly Copy[], copy: Copy): string =>

@@ -52,7 +52,7 @@ function inOrder(items: readonly Item[]): Item[] {
 }
 
 /** Decides what a restore does to each object, and in which order. Pure. */
-export function planRestore(facts: RestoreFacts): Step[] {
+export function planObjectRestore(facts: RestoreFacts): Step[] {
   const isRestored = (name: string): boolean =>
     facts.live.get(name)?.metadata.annotations?.[restoredFrom] !== undefined
   return inOrder(facts.past).flatMap((item): Step[] => {

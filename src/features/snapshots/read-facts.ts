@@ -4,7 +4,7 @@ import type { KubeApi } from '../../kube/api/api.ts'
 import { howToRetain } from './claims.ts'
 import { ownItems } from './diff.ts'
 import { type AnyObject, collectionOf, type Item, isClaim, nameOf, type Resource } from './objects.ts'
-import { planRestore } from './plan.ts'
+import { planObjectRestore } from './plan.ts'
 import { beforeDeletion } from './plan-existing.ts'
 import {
   type Contents,
@@ -90,7 +90,7 @@ export async function afterDeletions(
     if (first) throw terminating(first)
   }
   const facts = await read(isTerminating ? { ...live, namespace: undefined, items: [] } : live)
-  const going = planRestore(facts).filter(
+  const going = planObjectRestore(facts).filter(
     (step) =>
       step.action === 'keep' && step.live?.metadata.deletionTimestamp && !beforeDeletion(step.live, facts),
   )

@@ -58,7 +58,7 @@ export const typeOfResource = (resource: Resource): string =>
   typeOf({ apiVersion: apiVersionOf(resource), kind: resource.kind })
 
 /** Lists each resource in its preferred version. Skips aggregated APIs, which store their objects elsewhere. */
-async function discover({ api, etcd }: Side, unreadable: Unreadable[]): Promise<Resource[]> {
+export async function discover({ api, etcd }: Side, unreadable: Unreadable[]): Promise<Resource[]> {
   const { items } = await api.list<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices')
   const aggregated = items.flatMap(({ spec }) => (spec?.service ? [`${spec.group}/${spec.version}`] : []))
   const custom = items.flatMap(({ metadata, spec }) =>

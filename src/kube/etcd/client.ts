@@ -44,6 +44,7 @@ export interface EtcdClient extends KeyValues {
   memberList(options?: { linearizable?: boolean }): Promise<{ clusterId: EtcdId; members: EtcdMember[] }>
   memberAdd(member: { peerUrls: string[]; isLearner?: boolean }): Promise<EtcdMember>
   memberRemove(id: EtcdId): Promise<void>
+  memberUpdate(id: EtcdId, peerUrls: string[]): Promise<void>
   memberPromote(id: EtcdId): Promise<void>
   /** Status of the responding member. */
   status(): Promise<EtcdStatus>
@@ -119,6 +120,9 @@ function membership(gateway: Gateway) {
     },
     async memberRemove(id: EtcdId) {
       await gateway.call('/v3/cluster/member/remove', { ID: idToWire(id) })
+    },
+    async memberUpdate(id: EtcdId, peerURLs: string[]) {
+      await gateway.call('/v3/cluster/member/update', { ID: idToWire(id), peerURLs })
     },
     async memberPromote(id: EtcdId) {
       await gateway.call('/v3/cluster/member/promote', { ID: idToWire(id) })

@@ -1,36 +1,43 @@
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
+import {
+  type Element,
+  elementsOf,
+  headerBytes,
+  isBranch,
+  isMeta,
+  isPage,
+  isTombstone,
+  maxPageBytes,
+  meta,
+  numberIn,
+  pagesIn,
+  revisionOf,
+  uint64,
+} from './bolt.ts'
 
-/** @see bbolt internal/common: page.go, meta.go and bucket.go */
-const magic = 0xed0cdaed
-const meta = { magic: 16, pageSize: 24, root: 32, pageCount: 56, transaction: 64, bytes: 80 } as const
-/** The size of a page header, a page element and a bucket header. */
-const headerBytes = 16
-const [branchFlag, leafFlag] = [1, 2]
+/** Reads a member's database or a snapshot without etcd. It takes no lock. */
+
 /** Ends a cycle in a corrupt file. */
 const maxDepth = 32
 
-type Entry = Record<'key' | 'value', Buffer>
-type Entries = Generator<Entry, undefined>
-
 /**
  * Reads the last revision and the last applied Raft index from a member's database, for hosts that have no etcdutl.
- * It takes no lock and reads only a few pages.
+ * It reads only a few pages.
  * @throws if the file is truncated, or those pages are corrupt
  */
 export function readDatabaseStatus(path: string): { revision: number; appliedIndex: number } {
   const file = openSync(path, 'r')
   try {
-    const bucket = openBuckets(file)
-    const revision = bucket('key').next().value?.key.readBigUInt64BE()
-    const applied = valueIn(bucket('meta'), 'consistent_index').readBigUInt64BE()
-    return { revision: Number(revision ?? 0), appliedIndex: Number(applied) }
+    const buckets = openBuckets(file)
+    const last = buckets.entriesOf('key').next().value
+    return {
+      revision: last ? revisionOf(last.key) : 0,
+      appliedIndex: numberIn(buckets.entriesOf('meta'), 'consistent_index'),
+    }
   } finally {
     closeSync(file)
   }
 }
-
-/** A revision has 17 bytes, and one more if it deleted its key (etcd server/storage/mvcc/revision.go). */
-const tombstoneBytes = 18
 
 /**
  * Yields every revision in a database or snapshot, newest first. `keyValue` is protobuf, and valid until the next one.
@@ -39,28 +46,28 @@ const tombstoneBytes = 18
 export function* readRevisions(path: string): Generator<{ keyValue: Buffer; isTombstone: boolean }> {
   const file = openSync(path, 'r')
   try {
-    for (const { key, value } of openBuckets(file)('key'))
-      yield { keyValue: value, isTombstone: key.length === tombstoneBytes }
+    for (const { key, value } of openBuckets(file).entriesOf('key'))
+      yield { keyValue: value, isTombstone: isTombstone(key) }
   } finally {
     closeSync(file)
   }
 }
 
-const corrupt = (): Error => new Error('the database is truncated or corrupt')
-const uint64 = (bytes: Buffer, at: number): number => Number(bytes.readBigUInt64LE(at))
+const corrupt = (where = ''): Error => new Error(`the database is truncated or corrupt${where}`)
 
-function valueIn(entries: Entries, name: string): Buffer {
-  for (const { key, value } of entries) if (key.toString() === name) return value
-  throw corrupt()
+interface Buckets {
+  names: string[]
+  /** The last one first. Each is valid until the next one is read. */
+  entriesOf(name: string): Generator<Element, undefined>
 }
 
-/** @returns a reader of a bucket's entries, last first. Each entry is valid until the next one is read. */
-function openBuckets(file: number): (name: 'key' | 'meta') => Entries {
+/** @throws if the pages that it reads do not form a tree */
+export function openBuckets(file: number): Buckets {
   const { size } = fstatSync(file)
   /** One for each level of the tree, so that memory does not grow with the file. */
   const buffers: Buffer[] = []
   function read(at: number, length: number, depth: number): Buffer {
-    if (at + length > size) throw corrupt()
+    if (at + length > size || length > maxPageBytes) throw corrupt()
     const former = buffers[depth]
     const bytes = former && former.length >= length ? former : Buffer.alloc(length)
     buffers[depth] = bytes
@@ -68,40 +75,42 @@ function openBuckets(file: number): (name: 'key' | 'meta') => Entries {
     return bytes.subarray(0, length)
   }
   const first = read(0, meta.bytes, 0)
-  const pageSize = first.readUInt32LE(meta.pageSize)
-  const second = read(pageSize, meta.bytes, 1)
-  const newest = uint64(second, meta.transaction) > uint64(first, meta.transaction) ? second : first
-  if (newest.readUInt32LE(meta.magic) !== magic || uint64(newest, meta.pageCount) * pageSize > size)
-    throw corrupt()
+  const pageSize = isMeta(first) ? first.readUInt32LE(meta.pageSize) : 4096
+  const [newest] = [first, read(pageSize, meta.bytes, 1)]
+    .filter(isMeta)
+    .sort((one, other) => uint64(other, meta.transaction) - uint64(one, meta.transaction))
+  if (!newest || uint64(newest, meta.pageCount) * pageSize > size) throw corrupt()
   const bucketsPage = uint64(newest, meta.root)
 
-  function pageAt(id: number, depth = 0): Buffer {
+  function pageAt(id: number, depth: number): Buffer {
     const page = read(id * pageSize, pageSize, depth)
-    const overflow = page.readUInt32LE(12)
-    return overflow === 0 ? page : read(id * pageSize, (1 + overflow) * pageSize, depth)
+    if (!isPage(page, id) || depth > maxDepth) throw corrupt(` at page ${id}`)
+    return pagesIn(page) === 1 ? page : read(id * pageSize, pagesIn(page) * pageSize, depth)
   }
-  function* entriesOf(page: Buffer, depth = 0): Entries {
-    const flags = page.readUInt16LE(8)
-    if ((flags !== leafFlag && flags !== branchFlag) || depth > maxDepth) throw corrupt()
-    for (let at = page.readUInt16LE(10); at > 0; at--) {
-      const element = page.subarray(at * headerBytes)
-      if (flags === leafFlag) yield leafEntry(element)
-      else yield* entriesOf(pageAt(uint64(element, 8), depth + 1), depth + 1)
+  /** @param from the page's first key, according to its parent @param to the first key of the next page */
+  function* walk(page: Buffer, depth = 0, from?: Buffer, to?: Buffer): Generator<Element, undefined> {
+    const elements = elementsOf(page)
+    const where = ` at page ${uint64(page, 0)}`
+    if (from && !elements[0]?.key.equals(from)) throw corrupt(where)
+    let next = to
+    for (const element of elements.reverse()) {
+      if (!element || (next && element.key.compare(next) >= 0)) throw corrupt(where)
+      if (isBranch(page)) yield* walk(pageAt(element.child, depth + 1), depth + 1, element.key, next)
+      else yield element
+      next = element.key
     }
   }
-  return (name) => {
-    const bucket = valueIn(entriesOf(pageAt(bucketsPage)), name)
-    const root = uint64(bucket, 0)
-    // A small bucket is stored inline.
-    return entriesOf(root === 0 ? bucket.subarray(headerBytes) : pageAt(root))
-  }
-}
-
-function leafEntry(element: Buffer): Entry {
-  const keyAt = element.readUInt32LE(4)
-  const valueAt = keyAt + element.readUInt32LE(8)
+  const buckets = new Map<string, Buffer>()
+  for (const { key, value } of walk(pageAt(bucketsPage, 0))) buckets.set(key.toString(), Buffer.from(value))
   return {
-    key: element.subarray(keyAt, valueAt),
-    value: element.subarray(valueAt, valueAt + element.readUInt32LE(12)),
+    names: [...buckets.keys()],
+    entriesOf(name) {
+      const bucket = buckets.get(name)
+      const root = bucket && bucket.length >= headerBytes ? uint64(bucket, 0) : 0
+      if (root !== 0) return walk(pageAt(root, 0))
+      // A small bucket is stored inline.
+      if (!bucket || bucket.length < 2 * headerBytes) throw corrupt()
+      return walk(bucket.subarray(headerBytes))
+    },
   }
 }

@@ -2,6 +2,7 @@ import { open, readdir, readFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { HoldfastError, isErrno, messageOf } from '../../base/errors.ts'
 import { type EtcdId, idFromWire } from './ids.ts'
+import { bytesField, Message, numberField, parseMessage } from './protobuf.ts'
 
 /** The last entry in a member's log. Within a cluster, the higher term, then the higher index, is more up to date. */
 export interface LogEnd {
@@ -33,8 +34,8 @@ interface LogFile {
 }
 
 /** @see etcd server/storage/wal/walpb/record.proto and wal.go */
-const recordTypes = { metadata: 1, entry: 2, state: 3, checksum: 4 } as const
-const headBytes = 8
+export const recordTypes = { metadata: 1, entry: 2, state: 3, checksum: 4, snapshot: 5 } as const
+export const headBytes = 8
 const sectorBytes = 512
 
 /**
@@ -135,22 +136,20 @@ function parseLog(path: string, bytes: Buffer): LogFile {
     const start = log.end + headBytes
     if (length === 0 || start + length + padding > bytes.length) break
     const record = parseMessage(bytes.subarray(start, start + length))
-    const type = Number(record?.numbers.get(1) ?? 0n)
-    const checksum = Number(record?.numbers.get(2) ?? 0n)
-    const data = record?.data.get(3) ?? Buffer.alloc(0)
-    const { numbers } = parseMessage(data) ?? { numbers: new Map<number, bigint>() }
+    const [type, checksum] = [record?.number(1), record?.number(2) ?? 0]
+    const data = record?.bytes(3) ?? Buffer.alloc(0)
+    const fields = parseMessage(data) ?? new Message()
     // The checksum does not cover the type. A state record misread as an entry would have a member ID as its term.
-    const fitsType = type !== recordTypes.entry || Number.isSafeInteger(Number(numbers.get(2) ?? 0n))
+    const fitsType = type !== recordTypes.entry || Number.isSafeInteger(fields.number(2))
     const beginsFile = type === recordTypes.checksum && log.end === 0
     if (!record || !fitsType || (!beginsFile && crc32c(data, log.checksum) !== checksum))
       return { ...log, isDamaged: !isTorn(bytes, start, start + length + padding) }
     if (type === recordTypes.entry) {
-      log.last = { term: Number(numbers.get(2) ?? 0n), index: Number(numbers.get(3) ?? 0n) }
+      log.last = { term: fields.number(2), index: fields.number(3) }
     } else if (type === recordTypes.state) {
-      const [term = 0n, vote = 0n, commit = 0n] = [1, 2, 3].map((field) => numbers.get(field))
-      log.state = { term, vote, commit }
+      log.state = { term: fields.bigint(1), vote: fields.bigint(2), commit: fields.bigint(3) }
     } else if (type === recordTypes.metadata) {
-      const idIn = (field: number): EtcdId => idFromWire(numbers.get(field)?.toString())
+      const idIn = (field: number): EtcdId => idFromWire(fields.bigint(field).toString())
       log.owner = { memberId: idIn(1), clusterId: idIn(2) }
     }
     log.checksum = checksum
@@ -160,63 +159,22 @@ function parseLog(path: string, bytes: Buffer): LogFile {
 }
 
 /** Whether an invalid record can be a torn write: it is the last one, or a whole sector of it is zeroed. */
-function isTorn(bytes: Buffer, start: number, end: number): boolean {
+export function isTorn(bytes: Buffer, start: number, end: number): boolean {
   const isBlank = (from: number, to: number): boolean => bytes.subarray(from, to).every((byte) => byte === 0)
   for (let at = start - (start % sectorBytes); at < end; at += sectorBytes)
     if (isBlank(Math.max(at, start), Math.min(at + sectorBytes, end))) return true
   return isBlank(end, end + headBytes)
 }
 
-/** Parses a protobuf message of varint and bytes fields; returns undefined for anything else. */
-function parseMessage(
-  bytes: Buffer,
-): { numbers: Map<number, bigint>; data: Map<number, Buffer> } | undefined {
-  const numbers = new Map<number, bigint>()
-  const data = new Map<number, Buffer>()
-  let at = 0
-  const next = (): bigint | undefined => {
-    let value = 0n
-    for (let shift = 0n; shift < 64n && at < bytes.length; shift += 7n) {
-      const byte = bytes[at++] ?? 0
-      value |= BigInt(byte & 0x7f) << shift
-      if (byte < 0x80) return value
-    }
-    return undefined
-  }
-  while (at < bytes.length) {
-    const [tag, value] = [Number(next()), next()]
-    if (value === undefined || !(tag >= 8)) return undefined
-    if ((tag & 7) === 0) numbers.set(tag >> 3, value)
-    else if ((tag & 7) === 2 && at + Number(value) <= bytes.length) {
-      data.set(tag >> 3, bytes.subarray(at, at + Number(value)))
-      at += Number(value)
-    } else return undefined
-  }
-  return { numbers, data }
-}
-
 function encodeState({ term, vote, commit }: HardState, checksum: number): Buffer {
   const data = Buffer.concat([numberField(1, term), numberField(2, vote), numberField(3, commit)])
-  const sum = BigInt(crc32c(data, checksum))
-  const type = numberField(1, BigInt(recordTypes.state))
-  const dataHead = Buffer.concat([varint(BigInt((3 << 3) | 2)), varint(BigInt(data.length))])
-  const record = Buffer.concat([type, numberField(2, sum), dataHead, data])
+  const sum = crc32c(data, checksum)
+  const record = Buffer.concat([numberField(1, recordTypes.state), numberField(2, sum), bytesField(3, data)])
   const padding = (8 - (record.length % 8)) % 8
   const head = Buffer.alloc(headBytes)
   const mark = padding > 0 ? BigInt(0x80 | padding) << 56n : 0n
   head.writeBigUInt64LE(BigInt(record.length) | mark)
   return Buffer.concat([head, record, Buffer.alloc(padding)])
-}
-
-const numberField = (field: number, value: bigint): Buffer =>
-  Buffer.concat([varint(BigInt(field << 3)), varint(value)])
-
-function varint(value: bigint): Buffer {
-  const bytes: number[] = []
-  for (let rest = value; ; rest >>= 7n) {
-    if (rest < 0x80n) return Buffer.from([...bytes, Number(rest)])
-    bytes.push(Number(rest & 0x7fn) | 0x80)
-  }
 }
 
 /** Castagnoli's polynomial, which zlib does not support. */
@@ -227,8 +185,8 @@ const table = Uint32Array.from({ length: 256 }, (_, byte) => {
 })
 
 /** Continues from the checksum of the previous data. */
-function crc32c(bytes: Buffer, before: number): number {
+export function crc32c(bytes: Buffer, before: number): number {
   let sum = ~before
-  for (const byte of bytes) sum = (table[(sum ^ byte) & 0xff] ?? 0) ^ (sum >>> 8)
+  for (let at = 0; at < bytes.length; at++) sum = (table[(sum ^ (bytes[at] ?? 0)) & 0xff] ?? 0) ^ (sum >>> 8)
   return ~sum >>> 0
 }

@@ -1,7 +1,9 @@
 import { asStep } from '../../base/events.ts'
 import { hostsAtOnce, mapLimit } from '../../base/pool.ts'
 import { certificatesOn } from '../../control-plane/certificate-files.ts'
+import type { Renewal } from '../../control-plane/control-plane.ts'
 import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { revokeAdministrators } from '../../kube/api/administrators.ts'
 import { clusterNotCreated } from '../../state/declared.ts'
 import { type CertificateInfo, certificateInfo } from '../../state/pki/certificates.ts'
@@ -9,6 +11,7 @@ import { withAdministrators } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { withLockedCluster } from '../lock.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
+import { describeRepair, runRepair } from '../repair.ts'
 
 export interface ListedCertificate extends Pick<CertificateInfo, 'issuer' | 'isCa'> {
   machine: string
@@ -33,22 +36,41 @@ export async function listCertificates(cluster: Cluster): Promise<ListedCertific
     .sort((one, other) => one.expires.localeCompare(other.expires))
 }
 
-/** Renews the masters' certificates, one master at a time. Kubelets renew their own. */
+/** Changes nothing. A repair comes first if certificates have already expired. */
+export async function planRenewal(cluster: Cluster): Promise<{ repair: Renewal; masters: Machine[] }> {
+  const masters = (await cluster.cloud.observe(cluster.name)).machines.filter(({ role }) => role === 'master')
+  if (masters.length === 0) throw clusterNotCreated(cluster.name)
+  refuseLegacyAgents(masters, 'renew certificates on request')
+  const repair = (await (await cluster.controlPlane()).planRenewal?.()) ?? {
+    steps: [],
+    finishing: [],
+    notes: [],
+    renewed: [],
+  }
+  // In an outage, a master that is unreachable has already caused a warning.
+  return { repair, masters: repair.renewed.length > 0 ? [] : masters }
+}
+
+const titleOf = ({ id }: Machine): string => `Renew certificates on ${id}`
+
+export const describeRenewal = ({ repair, masters }: Awaited<ReturnType<typeof planRenewal>>): string[] =>
+  describeRepair(repair, masters.map(titleOf))
+
+/** Renews the masters' certificates, one master at a time. Kubelets renew their own, unless those have expired. */
 export const renewCertificates = (operation: Operation, name: string): Promise<void> =>
   withLockedCluster(operation, name, async (cluster) => {
-    const masters = (await cluster.cloud.observe(cluster.name)).machines.filter(
-      ({ role }) => role === 'master',
-    )
-    if (masters.length === 0) throw clusterNotCreated(cluster.name)
-    refuseLegacyAgents(masters, 'renew certificates on request')
+    const plan = await planRenewal(cluster)
+    const { steps, finishing } = plan.repair
+    if (finishing.length > 0) operation.report({ type: 'note', message: describeRenewal(plan).join('\n') })
+    await runRepair(operation, steps)
     const controlPlane = await cluster.controlPlane()
-    for (const master of masters) {
+    for (const master of plan.masters) {
       throwIfStopped(operation)
-      const title = `Renew certificates on ${master.id}`
-      await asStep(operation.report, master.id, title, (progress) =>
+      await asStep(operation.report, master.id, titleOf(master), (progress) =>
         controlPlane.renewCertificates(master, progress),
       )
     }
+    await runRepair(operation, finishing)
   })
 
 /** Revokes all previously exported kubeconfigs. */

@@ -1,3 +1,4 @@
+import { isIP } from 'node:net'
 import { HoldfastError, hasCode, messageOf, messageWithRemedy } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
 import { localHost } from '../../base/exec/local.ts'
@@ -59,6 +60,17 @@ function mastersKnownTo({
     }))
 }
 
+/** A worker cannot be adopted. */
+function throughMaster({ adoption, hosts }: Facts, address = 'localhost'): string | undefined {
+  const master = hosts[0]?.role === 'master' ? undefined : hosts.find(({ role }) => role === 'master')
+  const other = master?.apiserver?.advertiseAddress
+  const isEntry = (word: string): boolean => word === address || word.endsWith(`@${address}`)
+  if (!other || !isIP(other)) return adoption
+  return adoption?.replace(/(?<=adopt )\S+/, (login) =>
+    isEntry(login) ? login.slice(0, -address.length) + other : login,
+  )
+}
+
 /**
  * Diagnoses a host, and the masters that it leads to. Needs no adoption and no API, and writes nothing on the hosts.
  * @throws HoldfastError `cluster-not-supported`, or why the host itself cannot be examined
@@ -94,7 +106,7 @@ export async function diagnoseHost(
     const peers = [
       ...new Map(facts.hosts.flatMap(mastersKnownTo).map((peer) => [peer.address, peer])).values(),
     ].filter((peer) => !tried.has(peer.address) && !hostAt(facts, peer.address))
-    if (peers.length === 0) return diagnosed(facts)
+    if (peers.length === 0) return diagnosed({ ...facts, adoption: throughMaster(facts, address) })
     for (const peer of peers) tried.add(peer.address)
     const found = await Promise.all(
       peers.map((peer) => read(peer).catch((error: unknown) => printable(messageWithRemedy(error)))),

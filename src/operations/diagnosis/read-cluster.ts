@@ -3,6 +3,7 @@ import { ports } from '../../base/constants.ts'
 import { tryCall } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
 import {
+  authorityIdOf,
   certificateFiles,
   certificateIn,
   masterCertificates,
@@ -58,7 +59,7 @@ export function certificatesIn(first: Answers) {
       )
       return dates ? [{ file, name, authority, ...dates }] : []
     }),
-    authority: certificateIn(read('pki/ca.crt'))?.fingerprint256,
+    authority: authorityIdOf(read('pki/ca.crt')),
     nodeName: /^CN=system:node:(.+)$/m.exec(kubelet?.subject ?? '')?.[1],
     /** Undefined if kubelet has one, or gets it with a bootstrap token. */
     missingCertificate:

@@ -103,7 +103,7 @@ export async function readHost(
       ),
       {
         remedy:
-          'It needs systemd, iproute2 and GNU coreutils. If it has them, check whether it is overloaded.',
+          'It needs systemd, iproute2, procps and GNU coreutils. If it has them, check whether it is overloaded.',
       },
     )
   // The host read its clock at some point during the request.

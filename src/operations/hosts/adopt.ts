@@ -1,14 +1,14 @@
 import type { ErrorCode } from '../../base/error-codes.ts'
 import { HoldfastError, hasCode, InvalidInputError, messageOf } from '../../base/errors.ts'
-import { asStep, warn } from '../../base/events.ts'
+import { warn } from '../../base/events.ts'
 import { printable } from '../../base/printable.ts'
 import { connectTo, unreachableHostCache } from '../../clouds/ssh.ts'
-import { refuseExternalEtcd } from '../../control-plane/kubeadm/host/external-etcd.ts'
 import { type HostFacts, readHostFacts } from '../../control-plane/kubeadm/host/facts.ts'
 import type { Revision } from '../../control-plane/kubeadm/host/revision.ts'
 import { clusterIn } from '../../control-plane/kubeadm/host/settings.ts'
 import { openAccess, type SshSettings } from '../../control-plane/kubeadm/observe/access.ts'
 import {
+  type AdoptedCluster,
   adoptionProblems,
   declarationOf,
   withManualChanges,
@@ -19,24 +19,29 @@ import {
   ownLogin,
   soughtNode,
 } from '../../control-plane/kubeadm/observe/find-logins.ts'
+import { configMapPath } from '../../control-plane/kubeadm/observe/observe.ts'
+import { observeWithoutApi } from '../../control-plane/kubeadm/observe/without-api.ts'
 import { localSpec } from '../../control-plane/kubeadm/revisions/cache.ts'
 import { readCopy } from '../../control-plane/kubeadm/revisions/copies.ts'
 import { describeChange, specChanges } from '../../control-plane/kubeadm/revisions/fields.ts'
 import { type FoundSpec, findSpec } from '../../control-plane/kubeadm/revisions/find.ts'
 import { legacyRevision } from '../../control-plane/kubeadm/revisions/legacy.ts'
 import { resetSpec } from '../../control-plane/kubeadm/revisions/sync.ts'
-import { untilReady } from '../../control-plane/kubeadm/steps/step-context.ts'
 import { describeDiagnosis } from '../../core/diagnosis/text.ts'
 import type { HostNode } from '../../core/plan/host-node.ts'
+import { isKubeReason } from '../../kube/api/api.ts'
 import type { Node } from '../../kube/api/objects.ts'
 import { listNodes } from '../../kube/kubeadm/nodes.ts'
+import { versionIn } from '../../kube/kubeadm/static-pod.ts'
 import { mastersAmong, poolAmong } from '../../spec/host-roles.ts'
+import { andList, truncated } from '../../spec/nearest.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
 import { tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { checkWritable } from '../../state/store/open.ts'
-import { diagnoseHost } from '../diagnosis/diagnose.ts'
+import { renewCertificates } from '../certs/certificates.ts'
+import { type Diagnosed, diagnoseHost } from '../diagnosis/diagnose.ts'
 import type { Operation } from '../operation.ts'
 import { saveUnapplied } from './sync.ts'
 
@@ -47,7 +52,7 @@ export interface AdoptOptions {
   ssh: SshSettings
   /** SSH addresses of other nodes, by their names. */
   addresses?: Readonly<Record<string, string>>
-  /** The only change that it makes: renews this master's certificates if they have expired. */
+  /** The only change that it makes: `certs renew`, if this master's certificates have expired. */
   renewsCertificates?: boolean
 }
 
@@ -58,7 +63,7 @@ export interface Adopted {
   nodes: (Pick<HostNode, 'name' | 'address' | 'member' | 'unreachable' | 'usesExternalEtcd'> & {
     isMaster: boolean
   })[]
-  /** Why the API could not be used. The cluster's own spec was adopted as it is. */
+  /** Why the API could not be used. The spec then comes from the hosts' files. */
   apiError?: string
   /** The text of `host diagnose` in that case. */
   diagnosis?: string | undefined
@@ -72,27 +77,34 @@ interface Adoption {
 
 /**
  * Inspects a kubeadm cluster and records how to reach its hosts. Changes nothing on them, so it can be repeated at any
- * time, including from another workstation. A cluster that Holdfast manages has its own spec, and needs no API.
+ * time, including from another workstation. It needs no API.
  * @throws InvalidInputError with everything that keeps Holdfast from managing it. Nothing is recorded in that case.
  */
 export async function adoptCluster(operation: Operation, options: AdoptOptions): Promise<Adopted> {
-  try {
-    return await adopt(operation, options)
-  } catch (error) {
+  const { hasExpired, ...adopted } = await adopt(operation, options).catch(async (error: unknown) => {
     // A manifest that cannot be parsed has no code.
     const own = error instanceof HoldfastError ? error : undefined
     const mayBeDown = !own || hasCode(own, 'no-master', 'certificates-expired', 'cluster-not-supported')
-    const diagnosis = mayBeDown ? await whyDown(operation, options, options.cluster) : undefined
+    const diagnosis = mayBeDown ? textOf(await diagnosed(operation, options, options.cluster)) : undefined
     if (!diagnosis) throw error
     if (own && own.code !== 'no-master')
       throw new HoldfastError(own.code as ErrorCode, `${own.message}\n${diagnosis}`, { remedy: own.remedy })
     throw new HoldfastError('no-master', diagnosis, {
-      remedy: 'Nothing was changed. Adopt the cluster once its API is up.',
+      remedy: 'Nothing was changed. Adopt the cluster once that is fixed.',
     })
-  }
+  })
+  if (!hasExpired || !options.renewsCertificates) return adopted
+  // The second adoption reports a cluster that is down for another reason too.
+  await renewCertificates(operation, adopted.cluster).catch((error: unknown) => {
+    if (!hasCode(error, 'no-master')) throw error
+  })
+  return adoptCluster(operation, { ...options, renewsCertificates: false })
 }
 
-async function adopt(operation: Operation, options: AdoptOptions): Promise<Adopted> {
+async function adopt(
+  operation: Operation,
+  options: AdoptOptions,
+): Promise<Adopted & { hasExpired: boolean }> {
   const { address, ssh, addresses: given = {} } = options
   const { store } = operation
   await checkWritable(store)
@@ -101,7 +113,8 @@ async function adopt(operation: Operation, options: AdoptOptions): Promise<Adopt
   const entry: HostSpec = { name: login.address, ...login, role: 'master' }
   const copy = await readCopy(connectTo(entry, operation))
   const recorded = copy.identity.length > 0 ? (copy.revision ?? copy.settings) : undefined
-  const facts = await readEntry(operation, entry, options, recorded !== undefined)
+  const facts = await readEntry(operation, entry, recorded !== undefined)
+  const hasExpired = facts.expired.some((file) => file !== 'super-admin.conf')
   const cluster = options.cluster ?? (recorded ? clusterIn(recorded).metadata.name : 'kubernetes')
   await refuseOtherCluster(operation, cluster)
   const former =
@@ -113,24 +126,74 @@ async function adopt(operation: Operation, options: AdoptOptions): Promise<Adopt
   const masters = stored ? poolAmong(stored.cluster.spec.hosts ?? []) : [entry]
   let nodes: Node[]
   try {
-    nodes = await openAccess(cluster, masters, connecting).readApi(listNodes)
+    nodes = await openAccess(cluster, masters, connecting).readApi(async (api) => {
+      // etcd can start on damaged data, and serve an almost empty cluster.
+      await api.get(configMapPath('kubeadm-config'))
+      return listNodes(api)
+    })
   } catch (error) {
-    if (!stored) throw error
-    const diagnosis = await whyDown(connecting, options, cluster)
+    const found = await diagnosed(connecting, options, cluster)
+    const isDown = hasCode(error, 'no-master') || found?.causes.some(({ id }) => id === 'cluster-empty')
+    if (!stored && (!isDown || !found)) throw isKubeReason(error, 'NotFound') ? notKubeadm(entry) : error
+    const members = found?.facts.hosts.flatMap(({ etcd }) => etcd?.peers ?? []) ?? []
+    const adopted = await (stored
+      ? adoptSpec(adoption, stored)
+      : adoptFiles(adoption, { login: entry, facts }, members, error))
     const server = facts.servers['admin.conf'] ?? facts.servers['kubelet.conf'] ?? ''
-    return { ...(await adoptSpec(adoption, stored)), server, apiError: messageOf(error), diagnosis }
+    return { ...adopted, server, apiError: messageOf(error), diagnosis: textOf(found), hasExpired }
   }
-  return adoptNodes(adoption, nodes, stored)
+  return { ...(await adoptNodes(adoption, nodes, stored)), hasExpired }
 }
 
-/** Undefined if the API is up, or the diagnosis fails. */
-async function whyDown(
+/** Undefined if the diagnosis fails. */
+const diagnosed = (
   operation: Operation,
   { address, ssh }: AdoptOptions,
   cluster?: string,
-): Promise<string | undefined> {
-  const found = await diagnoseHost({ address, ssh, cluster }, operation).catch(() => undefined)
-  return found?.causes.length && !found.isApiUp ? describeDiagnosis(found, found.facts).join('\n') : undefined
+): Promise<Diagnosed | undefined> => diagnoseHost({ address, ssh, cluster }, operation).catch(() => undefined)
+
+/** Undefined if the API is up. */
+const textOf = (found: Diagnosed | undefined): string | undefined =>
+  found?.causes.length && !found.isApiUp ? describeDiagnosis(found, found.facts).join('\n') : undefined
+
+const notKubeadm = ({ name }: HostSpec): HoldfastError =>
+  new HoldfastError('cluster-not-supported', `The cluster on ${name} has no kubeadm-config ConfigMap`, {
+    remedy: 'Holdfast manages only clusters that kubeadm has created.',
+  })
+
+/** A cluster that Holdfast has never changed has no spec of its own, so its hosts' files have to do. */
+async function adoptFiles(
+  adoption: Adoption,
+  entry: { login: HostSpec; facts: HostFacts },
+  members: readonly { name: string; address: string }[],
+  apiError: unknown,
+): Promise<Omit<Adopted, 'server'>> {
+  const { operation, cluster, known } = adoption
+  const { pods, expired } = entry.facts
+  // Only the API lists the nodes of a cluster with external etcd.
+  if (!pods.etcd && expired.length > 0)
+    throw new HoldfastError(
+      'certificates-expired',
+      `On ${entry.login.name}, these certificates have expired or are not valid yet: ${expired.join(', ')}`,
+    )
+  if (!pods.etcd || !versionIn(pods)) throw apiError
+  const { observed, logins, omitted } = await observeWithoutApi(entry, members, known, operation)
+  refuseProblems(operation, observed)
+  if (omitted.length > 0)
+    warn(
+      operation.report,
+      `etcd's files mention ${andList(truncated(omitted, 10))}, which SSH did not find in this cluster. Unless such a node was deleted, pass --host NODE=ADDRESS, or adopt again once the API is up.`,
+    )
+  await record(adoption, declarationOf(cluster, observed, logins), undefined)
+  const nodes = observed.nodes.map((node) => ({ ...node, isMaster: node.member !== undefined }))
+  return { cluster, kubernetesVersion: observed.configuration.kubernetesVersion, nodes }
+}
+
+function refuseProblems({ report }: Operation, observed: AdoptedCluster): void {
+  const problems = adoptionProblems(observed)
+  if (problems.some(({ severity }) => severity === 'error'))
+    throw new InvalidInputError('Holdfast cannot manage this cluster', problems, 'Nothing was changed.')
+  for (const { message, remedy } of problems) warn(report, `${message}. ${remedy}`)
 }
 
 async function adoptSpec(adoption: Adoption, stored: FoundSpec): Promise<Omit<Adopted, 'server'>> {
@@ -174,10 +237,7 @@ async function adoptNodes(
     mastersAmong(logins).length > 0 ? logins : [entry, ...logins],
     operation,
   ).observe({ isReadOnly: true })
-  const problems = adoptionProblems(observed)
-  if (problems.some(({ severity }) => severity === 'error'))
-    throw new InvalidInputError('Holdfast cannot manage this cluster', problems, 'Nothing was changed.')
-  for (const { message, remedy } of problems) warn(operation.report, `${message}. ${remedy}`)
+  refuseProblems(operation, observed)
   const found = declarationOf(cluster, observed, logins)
   if (!stored) await record(adoption, found, undefined)
   else {
@@ -246,41 +306,11 @@ async function refuseOtherCluster({ store }: Operation, cluster: string): Promis
   })
 }
 
-/** @throws HoldfastError `cluster-not-supported`, `certificates-expired` */
-async function readEntry(
-  operation: Operation,
-  entry: HostSpec,
-  { renewsCertificates }: AdoptOptions,
-  hasSpec: boolean,
-): Promise<HostFacts> {
-  const host = connectTo(entry, operation)
-  const facts = await readHostFacts(host)
-  if (!facts.manifests.includes('kube-apiserver')) {
-    // A spare, or a master whose recovery was interrupted.
-    if (hasSpec) return facts
-    throw new HoldfastError('cluster-not-supported', `${host.name} is not a kubeadm master`, {
-      remedy: 'Specify a host that has /etc/kubernetes/manifests/kube-apiserver.yaml, or a spare.',
-    })
-  }
-  const expired = facts.expired.filter((file) => file !== 'super-admin.conf')
-  if (expired.length === 0) return facts
-  if (!renewsCertificates) {
-    throw new HoldfastError(
-      'certificates-expired',
-      `On ${host.name}, these certificates have expired or are not valid yet: ${expired.join(', ')}`,
-      {
-        remedy:
-          'Add --renew-certificates. It renews them, and restarts the apiserver, the controller-manager and the scheduler.',
-      },
-    )
-  }
-  await refuseExternalEtcd([host])
-  await asStep(operation.report, 'renew', `Renew the certificates of ${host.name}`, async () => {
-    await (await operation.hostsProvider()).agents.run(host, 'renew-certificates')
-    // Without quorum, the apiserver never becomes ready.
-    await untilReady(openAccess(host.name, [entry], operation), host).catch(
-      (error: unknown) => hasSpec || Promise.reject(error),
-    )
+/** @param hasSpec it may then be a spare @throws HoldfastError `cluster-not-supported` */
+async function readEntry(operation: Operation, entry: HostSpec, hasSpec: boolean): Promise<HostFacts> {
+  const facts = await readHostFacts(connectTo(entry, operation))
+  if (facts.pods['kube-apiserver'] !== undefined || hasSpec) return facts
+  throw new HoldfastError('cluster-not-supported', `${entry.name} is not a kubeadm master`, {
+    remedy: 'Specify a host that has /etc/kubernetes/manifests/kube-apiserver.yaml, or a spare.',
   })
-  return facts
 }

@@ -23,12 +23,14 @@ const webhooksWithinMs = 5 * 60_000
 /**
  * Runs after `rebuildEtcd`: reconciles the data with the current keys and machines, waits until the cluster is ready,
  * and backs it up.
+ * @param isHeld no controller-manager runs, so the cluster cannot become ready
  * @throws HoldfastError `cluster-incomplete`, `checks-not-passed`
  */
 export async function finishRestore(
   operation: Operation,
   cluster: Cluster,
   restored: Restored,
+  isHeld = false,
 ): Promise<void> {
   const { report, store } = operation
   const orWarn = (warning: string, action: (api: KubeApi) => Promise<unknown>): Promise<unknown> =>
@@ -44,9 +46,9 @@ export async function finishRestore(
   )
   // The other seats join one at a time, and each receives a full snapshot.
   const waitMs = 2 * timeLimitMs(restored.sizeBytes)
-  await validateCluster(operation, cluster, { waitMs, mustPass: true, asApplied: true })
+  if (!isHeld) await validateCluster(operation, cluster, { waitMs, mustPass: true, asApplied: true })
   await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
-    await untilWebhooksRun(operation, api)
+    if (!isHeld) await untilWebhooksRun(operation, api)
     await endExemption(api)
   })
   const oldTokens = 'Secrets may contain tokens signed with an old key. Remove `data.token` from them'
@@ -58,7 +60,7 @@ export async function finishRestore(
     await orWarn('Restart the metrics-server Deployment', restartMetricsServer)
   report({
     type: 'note',
-    message: `${cluster.name} is ready again. Taking a backup to finish.`,
+    message: `${cluster.name} ${isHeld ? 'serves its API' : 'is ready'} again. Taking a backup to finish.`,
   })
   await backUpAfter(operation, cluster, 'The restored data has no backup yet')
   await store.delete(keys.undo(cluster.name))

@@ -7,6 +7,7 @@ import {
   type EtcdSurvey,
   isLost,
   type MasterVersion,
+  type RebuildContext,
   type SurveyRequest,
 } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
@@ -118,6 +119,7 @@ interface ApplyOptions extends RebuildOptions {
   hasNewMachines?: boolean
   /** See `RebuildContext`. */
   isRollback?: boolean
+  salvage?: RebuildContext['salvage']
 }
 
 /** Applies a survey's decisions. `recover`, `etcd restore` and `restore` all call this, and then `finishRestore`. */
@@ -126,7 +128,7 @@ export async function rebuildEtcd(
   cluster: Cluster,
   survey: DataSurvey,
   lock: HeldLock,
-  { keyFile, isRollback = false, ...options }: ApplyOptions = {},
+  { keyFile, isRollback = false, salvage, ...options }: ApplyOptions = {},
 ): Promise<Restored> {
   const access = { source: options.source ?? (await backupsOf(operation, cluster)), keyFile }
   refuseUnreachableMasters(survey)
@@ -136,7 +138,7 @@ export async function rebuildEtcd(
   const isOwnData = !main || (main.decision.do === 'rebuild' && main.decision.from.kind === 'member')
   // A member may have the data of an interrupted restore.
   const earlier = await readUnfinished(operation, survey)
-  const isCurrent = isOwnData && earlier?.isCurrent !== false
+  const isCurrent = isOwnData && salvage?.isExact !== false && earlier?.isCurrent !== false
   const sizes = survey.etcds.flatMap(({ copies }) => copies.map(({ backup }) => backup?.sizeBytes ?? 0))
   const restored = { isCurrent, sizeBytes: Math.max(0, ...sizes) }
   if (lost.length > 0) {
@@ -149,6 +151,7 @@ export async function rebuildEtcd(
       withSnapshot: (backup, use) => withPlainSnapshot(operation, cluster, backup, access, use),
       refuseLostLock: () => refuseLostLock(lock, cluster.name),
       isRollback,
+      salvage,
     })
   }
   if (!isCurrent && !options.hasNewMachines) await registerNodes(operation, cluster)

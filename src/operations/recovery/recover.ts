@@ -1,45 +1,91 @@
 import { HoldfastError } from '../../base/errors.ts'
-import { type DataSurvey, isLost } from '../../control-plane/control-plane.ts'
+import { type DataSurvey, isLost, type Repair } from '../../control-plane/control-plane.ts'
 import { findCopy } from '../../core/quorum/recovery.ts'
 import { journalled } from '../journal.ts'
 import { withLockedCluster } from '../lock.ts'
 import type { Operation } from '../operation.ts'
+import { runRepair } from '../repair.ts'
 import { finishRestore } from './finish-restore.ts'
 import { rebuildEtcd, refuseUnreachableMasters, surveyData } from './rebuild.ts'
+import { inexactSalvage, previewSalvage, type Salvage, type SnapshotReader } from './salvage.ts'
 import { forgetFailedAttempt, readUnfinished } from './unfinished.ts'
+
+/** What `recover` would do. */
+export interface RecoveryPlan {
+  survey: DataSurvey
+  /** On existing hosts: how the cluster follows masters that have a new address. */
+  move: Repair | undefined
+  /** The move alone may bring the cluster back, so etcd's data stays as it is. */
+  onlyMoves: boolean
+  salvage: Salvage | undefined
+}
+
+/** Changes nothing that the cluster uses. */
+export async function planRecovery(
+  operation: Operation,
+  survey: DataSurvey,
+  readBack: SnapshotReader,
+): Promise<RecoveryPlan> {
+  const move = await survey.planMove?.()
+  const needsRebuild = move?.steps.length
+    ? move.losesQuorum
+    : survey.etcds.some(isLost) || (await readUnfinished(operation, survey))
+  // Damaged data would keep the member from starting at its new address.
+  const onlyMoves = move !== undefined && !needsRebuild && !survey.salvage
+  return { survey, move, onlyMoves, salvage: await previewSalvage(operation, survey, readBack) }
+}
+
+interface RecoverOptions {
+  from: string | undefined
+  gone?: readonly string[]
+  keyFile?: string
+  /** Allows a salvage that is not exact. */
+  acceptsLoss?: boolean
+  readBack: SnapshotReader
+  /** Called before anything is changed. */
+  show(plan: RecoveryPlan): void
+}
 
 /**
  * Recovers a cluster that lost etcd quorum, as the next generation, from the copy with the most data. It can
  * be killed at any moment and run again.
- * @param show is called before anything is changed.
- * @throws HoldfastError `quorum-exists`, `nothing-left`, `member-not-rebuilt`, `recovery-outdated`
+ * @returns whether the controller-manager stays stopped until the operator has checked the data
+ * @throws HoldfastError `quorum-exists`, `nothing-left`, `member-not-rebuilt`, `recovery-outdated`, `salvage-inexact`
  */
 export async function recoverCluster(
   operation: Operation,
   name: string,
-  options: {
-    from: string | undefined
-    gone?: readonly string[]
-    keyFile?: string
-    show: (survey: DataSurvey) => void
-  },
-): Promise<void> {
-  const { cluster, restored } = await withLockedCluster(
+  options: RecoverOptions,
+): Promise<{ isHeld: boolean }> {
+  const rebuilt = await withLockedCluster(
     operation,
     name,
     async (cluster, lock) => {
-      const survey = await surveyData(operation, cluster, { chosen: options.from, gone: options.gone })
-      options.show(survey)
+      const surveyNow = () => surveyData(operation, cluster, { chosen: options.from, gone: options.gone })
+      const plan = await planRecovery(operation, await surveyNow(), options.readBack)
+      const { move, salvage } = plan
+      options.show(plan)
+      if (move && plan.onlyMoves) return runRepair(operation, [...move.steps, ...move.finishing])
       // A restore that was killed early changed nothing, but left the agents paused.
-      if (!survey.etcds.some(isLost)) await survey.resume()
-      await forgetFailedAttempt(operation, survey)
-      await refuseIfNeedless(operation, survey, options.from)
-      const rebuild = () => rebuildEtcd(operation, cluster, survey, lock, options)
-      return { cluster, restored: await journalled(operation.store, name, 'recover', rebuild) }
+      if (!plan.survey.etcds.some(isLost)) await plan.survey.resume()
+      await forgetFailedAttempt(operation, plan.survey)
+      await refuseIfNeedless(operation, plan.survey, options.from)
+      if (salvage && !salvage.isExact && !options.acceptsLoss) throw inexactSalvage(name)
+      // Otherwise etcd would start on its old data. That moves the manifests, so the move is planned again.
+      if (move?.steps.length) await plan.survey.stop?.()
+      const moved = move && (await plan.survey.planMove?.())
+      await runRepair(operation, moved?.steps ?? [])
+      // The members have new URLs.
+      const survey = move?.steps.length ? await surveyNow() : plan.survey
+      const rebuild = () => rebuildEtcd(operation, cluster, survey, lock, { ...options, salvage })
+      const restored = await journalled(operation.store, name, 'recover', rebuild)
+      await runRepair(operation, moved?.finishing ?? [])
+      return { cluster, restored, isHeld: (await survey.holdsControllers?.()) ?? false }
     },
     { spec: 'recovery' },
   )
-  await finishRestore(operation, cluster, restored)
+  if (rebuilt) await finishRestore(operation, rebuilt.cluster, rebuilt.restored, rebuilt.isHeld)
+  return { isHeld: rebuilt?.isHeld ?? false }
 }
 
 /** @throws HoldfastError if there is nothing to recover, or nothing to recover from. */

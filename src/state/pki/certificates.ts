@@ -95,6 +95,41 @@ export async function crossSign(authority: CertificatePair, certPem: string): Pr
   return pem(certificate.toString('pem'))
 }
 
+/**
+ * Signs a certificate again with its key, subject and extensions, so that everything that it has signed stays valid.
+ * @param lastsMs from now. Default: it keeps its dates.
+ */
+export async function signAgain(
+  certPem: string,
+  authority: CertificatePair,
+  { lastsMs, mapAddress }: { lastsMs?: number; mapAddress?: (address: string) => string },
+): Promise<string> {
+  const x509 = await loadX509()
+  const old = new x509.X509Certificate(certPem)
+  const extensions = old.extensions.map((extension) =>
+    mapAddress && extension instanceof x509.SubjectAlternativeNameExtension
+      ? new x509.SubjectAlternativeNameExtension(
+          extension.names
+            .toJSON()
+            .map((name) => (name.type === 'ip' ? { ...name, value: mapAddress(name.value) } : name)),
+          extension.critical,
+        )
+      : extension,
+  )
+  const certificate = await x509.X509CertificateGenerator.create({
+    serialNumber: newSerial(),
+    subject: old.subjectName,
+    issuer: old.issuerName,
+    notBefore: lastsMs ? new Date(Date.now() - backdateMs) : old.notBefore,
+    notAfter: lastsMs ? new Date(Date.now() + lastsMs) : old.notAfter,
+    signingAlgorithm: algorithm,
+    publicKey: old.publicKey,
+    signingKey: await importKey(authority),
+    extensions,
+  })
+  return pem(certificate.toString('pem'))
+}
+
 /** In file order. */
 export const certificatesIn = (text: string): string[] =>
   text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n/g) ?? []

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { HoldfastError } from '../../../src/base/errors.ts'
-import { generationIn } from '../../../src/control-plane/kubeadm/agent/backups/recovery.ts'
+import { generationIn } from '../../../src/control-plane/kubeadm/agent/backups/copies.ts'
 import { backupsOfHosts } from '../../../src/control-plane/kubeadm/etcd/backups.ts'
 import { type Copy, decideRecovery } from '../../../src/core/quorum/recovery.ts'
 import { scratch } from '../../assets/scratch.ts'
@@ -26,7 +26,7 @@ test('a copy without a database says why it cannot be read', async () => {
 
 test('the operator chooses if an unreadable copy may be the newest', () => {
   expect(decide([good, bad]).do).toBe('stop')
-  expect(decide([bad]).do).toBe('stop')
+  expect(decide([bad])).toMatchObject({ do: 'rebuild', from: bad })
   for (const from of [good, bad])
     expect(decide([good, bad], from.where)).toMatchObject({ do: 'rebuild', from, generation: 3 })
 })

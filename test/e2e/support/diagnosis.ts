@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect } from 'vitest'
-import { kubectl, sh } from './administrator.ts'
+import { kubectl } from './administrator.ts'
 import { lastingOutages } from './lasting-outages.ts'
 import { runAt } from './operator.ts'
 import { outages, type Site } from './outages.ts'
@@ -79,6 +79,7 @@ export async function runFixes(text: string, hosts: readonly TestHost[]): Promis
         .map((line) => line.trim())) {
         if (!where) {
           const { code, said } = await runAt(home, command.split(' ').slice(1))
+          console.log(said)
           expect(code, said).toBe(0)
         }
         for (const { name, host } of hosts)
@@ -92,12 +93,7 @@ export async function runFixes(text: string, hosts: readonly TestHost[]): Promis
 let written = 0
 
 /** Causes these outages, expects these causes, and applies the printed fixes. The cluster must then work, with its data. */
-export async function diagnoseAndFix(
-  site: Site,
-  names: OutageName[],
-  causes: string[],
-  hasFix = true,
-): Promise<string> {
+export async function diagnoseAndFix(site: Site, names: OutageName[], causes: string[]): Promise<string> {
   const [master] = site.masters
   const object = `before-${Date.now()}-${written++}`
   await kubectl(master, 'create', 'configmap', object)
@@ -107,9 +103,7 @@ export async function diagnoseAndFix(
   const { out, code } = await diagnoseText(master)
   console.log(out)
   expect(code).toBe(3)
-  if (hasFix) expect(await runFixes(out, site.masters)).toBeGreaterThan(0)
-  else for (const name of names) await (catalogue[name] as (typeof outages)['late disks']).remove(site)
-  if (!hasFix) await sh(master, 'systemctl restart kubelet')
+  expect(await runFixes(out, site.masters)).toBeGreaterThan(0)
 
   await eventually(
     'the object is back',

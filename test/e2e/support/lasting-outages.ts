@@ -2,7 +2,7 @@ import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
 import { sh } from './administrator.ts'
 import { type Outage, onEach, type Site, setKubeletFlag } from './outages.ts'
 import { issuedBy, redate, redated } from './redate.ts'
-import { restartHost } from './ssh-hosts.ts'
+import { restartHost, type TestHost } from './ssh-hosts.ts'
 
 /**
  * More of the catalogue: outages that last until someone finds their cause. Those without `remove` end with the fix that
@@ -27,6 +27,52 @@ export const swapOn = `
 printf 'Filename Type Size Used Priority\\n/swap.img file 1024 0 -2\\n' >/root/swaps; mount --bind /root/swaps /proc/swaps
 printf '#!/bin/sh\\numount /proc/swaps\\n' >/usr/local/sbin/swapoff; chmod +x /usr/local/sbin/swapoff
 systemctl unmask --quiet swap.target; echo '/swap.img none swap sw 0 0' >>/etc/fstab`
+
+const nodesOf = ({ masters, workers = [] }: Site): TestHost[] => [...masters, ...workers]
+
+async function expireKubelets(hosts: TestHost[], master: TestHost): Promise<void> {
+  const caKey = await master.host.readFile('/etc/kubernetes/pki/ca.key')
+  for (const one of hosts) {
+    const file = (await sh(one, 'realpath /var/lib/kubelet/pki/kubelet-client-current.pem')).trim()
+    const text = await one.host.readFile(file)
+    const key = text.slice(text.search(/-----BEGIN [A-Z ]*KEY/))
+    await one.host.writeFile(file, `${await redated(text, caKey, -400)}${key}`)
+  }
+}
+
+async function expireAll(site: Site): Promise<void> {
+  await expireKubelets(nodesOf(site), site.masters[0])
+  for (const master of site.masters) await redate(master, Object.keys(issuedBy), -400)
+}
+
+async function expireAuthorities(site: Site): Promise<void> {
+  const [master] = site.masters
+  const expired = {}
+  for (const name of Object.keys(issuedBy)) {
+    const [text, key] = await Promise.all(
+      ['crt', 'key'].map((end) => master.host.readFile(`/etc/kubernetes/${name}.${end}`)),
+    )
+    expired[name] = await redated(text, key, -400)
+  }
+  const embed = `s#certificate-authority-data: [A-Za-z0-9+/=]*#certificate-authority-data: ${btoa(expired['pki/ca'])}#`
+  await sh(
+    master,
+    `export KUBECONFIG=/etc/kubernetes/admin.conf
+    kubectl --namespace=kube-public get configmap cluster-info --output=json | sed "$1" | kubectl replace --filename=-`,
+    embed,
+  )
+  await expireAll(site)
+  for (const node of nodesOf(site)) {
+    for (const name of site.masters.includes(node) ? Object.keys(expired) : ['pki/ca'])
+      await node.host.writeFile(`/etc/kubernetes/${name}.crt`, expired[name], { mode: 0o644 })
+    await sh(node, 'sed -i "$1" /etc/kubernetes/*.conf', embed)
+  }
+}
+
+/** The script can use `$db`. */
+export const withEtcdStopped = (script: string): string =>
+  `systemctl stop kubelet; pkill -KILL -x 'etcd|kube-apiserver' || :; sleep 1; db=/var/lib/etcd/member/snap/db
+  ${script}; systemctl start kubelet`
 
 export const lastingOutages = {
   'swap is back on': run(`${swapOn}; ${startOver()}`),
@@ -74,34 +120,26 @@ export const lastingOutages = {
   },
 
   "an expired kubelet's certificate": {
-    cause: ({ masters }) =>
-      Promise.all(
-        masters.map(async (master) => {
-          const file = (await sh(master, 'realpath /var/lib/kubelet/pki/kubelet-client-current.pem')).trim()
-          const [text, caKey] = await Promise.all(
-            [file, '/etc/kubernetes/pki/ca.key'].map(master.host.readFile),
-          )
-          const key = text.slice(text.search(/-----BEGIN [A-Z ]*KEY/))
-          await master.host.writeFile(file, `${await redated(text, caKey, -400)}${key}`)
-          await sh(master, 'systemctl restart kubelet')
-        }),
-      ),
+    async cause({ masters }) {
+      await expireKubelets(masters, masters[0])
+      await onEach(masters, 'systemctl restart kubelet')
+    },
   },
 
-  'an expired CA': {
-    cause: ({ masters }) =>
-      Promise.all(
-        masters.map(async (master) => {
-          const [text, key] = await Promise.all(
-            ['crt', 'key'].map((end) => master.host.readFile(`/etc/kubernetes/pki/ca.${end}`)),
-          )
-          await master.host.writeFile('/root/ca.crt', text)
-          await master.host.writeFile('/etc/kubernetes/pki/ca.crt', await redated(text, key, -400), {
-            mode: 0o644,
-          })
-        }),
-      ),
-    remove: ({ masters }) => onEach(masters, 'cat /root/ca.crt >/etc/kubernetes/pki/ca.crt'),
+  /** The cluster was switched off for more than a year. */
+  'expired certificates on all nodes': {
+    async cause(site) {
+      await expireAll(site)
+      await onEach(nodesOf(site), startOver())
+    },
+  },
+
+  /** The same after ten years. */
+  'expired CAs': {
+    async cause(site) {
+      await expireAuthorities(site)
+      await onEach(nodesOf(site), startOver())
+    },
   },
 
   'a deleted key': run(`rm /etc/kubernetes/pki/apiserver.key; ${startOver('kube-apiserver')}`),
@@ -145,24 +183,21 @@ export const lastingOutages = {
 
   'a new address': {
     async cause({ masters: [master] }) {
-      const [old, next] = [master.address, master.address.replace(/\d+$/, '77')]
+      const [old, next] = [master.address, master.address.replace(/\d+$/, (last) => `${Number(last) + 60}`)]
       await sh(
         master,
         `set -- $(ip -o -4 address | grep -F ' ${old}/'); ip address del $4 dev $2; ip address add ${next}/\${4#*/} dev $2; ${startOver()}`,
       )
       master.ssh.address = next
+      master.address = next
     },
   },
 
-  'a damaged etcd database': {
-    cause: ({ masters }) =>
-      onEach(
-        masters,
-        `systemctl stop kubelet; pkill -KILL -x 'etcd|kube-apiserver'; sleep 1; db=/var/lib/etcd/member/snap/db; cp $db /root/db
-        dd if=/dev/zero of=$db bs=4096 seek=2 count=$(($(stat -c %s $db) / 4096 - 2)) conv=notrunc status=none; systemctl start kubelet`,
-      ),
-    remove: ({ masters }) => onEach(masters, `cp /root/db /var/lib/etcd/member/snap/db; ${startOver()}`),
-  },
+  'a damaged etcd database': run(
+    withEtcdStopped(
+      'dd if=/dev/zero of=$db bs=4096 seek=2 count=$(($(stat -c %s $db) / 4096 - 2)) conv=notrunc status=none',
+    ),
+  ),
 
   'a mistaken reset': run('kubeadm reset --force >/dev/null 2>&1 || :'),
 } satisfies Record<string, Pick<Outage, 'cause'> & Partial<Outage>>

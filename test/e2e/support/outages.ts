@@ -16,6 +16,7 @@ export interface Site {
   home: Home
   masters: TestHost[]
   spare?: TestHost
+  workers?: TestHost[]
 }
 
 export interface Outage {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { diffText, restoreText } from '../../../src/cli/show-snapshot.ts'
 import { nameOf } from '../../../src/features/snapshots/objects.ts'
-import { planRestore } from '../../../src/features/snapshots/plan.ts'
+import { planObjectRestore } from '../../../src/features/snapshots/plan.ts'
 import { withDependents } from '../../../src/features/snapshots/scope.ts'
 
 const of = (apiVersion: string, kind: string, rest = {}, metadata = {}) => ({
@@ -17,7 +17,7 @@ function plan(past, { live = [], ...facts } = {}) {
     resource: { isCustom: /^example|(cert-manager|istio|storage\.k8s)\.io/.test(object.apiVersion) },
   }))
   const present = new Map(live.map((object) => [nameOf(object), object]))
-  return planRestore({
+  return planObjectRestore({
     namespace: 'shop',
     past: items,
     live: present,

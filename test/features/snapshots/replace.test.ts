@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { applyRestore } from '../../../src/features/snapshots/apply.ts'
-import { withRefusals } from '../../../src/features/snapshots/restore.ts'
+import { withRefusals } from '../../../src/features/snapshots/restore-objects.ts'
 import { KubeApiError } from '../../../src/kube/api/api.ts'
 
 const timeout = new KubeApiError(0, 'Timeout', 'no response')

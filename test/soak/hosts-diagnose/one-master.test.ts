@@ -77,12 +77,6 @@ const fixed: [OutageName, string][] = [
 
 test.each(fixed)('%s', { timeout }, (name, id) => diagnoseAndFix(site(), [name], [id]))
 
-/** No command can repair these. */
-test.each<[OutageName, string]>([
-  ['an expired CA', 'ca-expired'],
-  ['a damaged etcd database', 'etcd-damaged'],
-])('%s is named', { timeout }, (name, id) => diagnoseAndFix(site(), [name], [id], false))
-
 /** The second cause of each pair can be seen although the first keeps its component from starting. */
 const pairs = [
   ['swap is back on', 'kubelet flags that an upgrade has removed', 'a masked containerd'],
@@ -111,10 +105,9 @@ test('`host adopt` and `validate` give the same diagnosis', { timeout }, async (
     await bed.start(['validate', 'cluster', 'shop', '--quick']),
   ]
 
-  for (const { said, code } of [adopted, validated]) {
+  for (const { said } of [adopted, validated])
     expect(said).toContain('The API is down because the kubelet on host-a cannot start: swap is on.')
-    expect(code).not.toBe(0)
-  }
+  expect([adopted.code, validated.code]).toEqual([0, 3])
   await runFixes(validated.out, bed.hosts)
   await untilDiagnosed(master, 'a healthy cluster', [], [])
 })
@@ -156,8 +149,6 @@ test('a full etcd', { timeout }, async () => {
   await untilDiagnosed(bed.host('a'), 'a healthy cluster', [], [])
   await kubectl(bed.host('a'), 'delete', 'configmap', 'large')
 })
-
-test('a new address', { timeout }, () => diagnoseAndFix(site(), ['a new address'], ['address-changed']))
 
 test('a mistaken reset, and hosts that kubeadm does not manage', { timeout }, async () => {
   const master = bed.host('a')

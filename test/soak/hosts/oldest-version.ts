@@ -72,8 +72,9 @@ export async function installOldest(
   hosts: readonly TestHost[],
   cache: string,
   scratch: string,
+  version = oldest.kubernetesVersion,
 ): Promise<void> {
-  const tags = { kubernetes: oldest.kubernetesVersion, coredns: '1.11.3', pause: '3.10' }
+  const tags = { kubernetes: version, coredns: '1.11.3', pause: '3.10' }
   const programs = await writeOlderImages(tags, cache, scratch)
   for (const one of hosts) {
     for (const name of ['kubeadm', 'kubelet', 'kubectl'])

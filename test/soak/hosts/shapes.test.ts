@@ -57,7 +57,7 @@ test('a master with expired certificates is adopted through an alias of SSH', as
   )
   const adopt = ['adopt', 'boss', '--name=shop', '--accept-new-host-keys']
 
-  expect(await start(adopt)).toMatchObject({ code: 2, said: expect.stringContaining('--renew-certificates') })
+  expect(await start(adopt)).toMatchObject({ code: 0, said: expect.stringContaining('have expired') })
   const said = await run([...adopt, '--renew-certificates'])
 
   expect(said.match(/ yes$/gm)).toHaveLength(4)

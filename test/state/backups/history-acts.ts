@@ -4,7 +4,7 @@ import { rotateKeys } from '../../../src/operations/certs/rotate.ts'
 import { changeCluster } from '../../../src/operations/cluster/change.ts'
 import { writeDeclared } from '../../../src/operations/cluster/replace.ts'
 import { recoverCluster } from '../../../src/operations/recovery/recover.ts'
-import { restoreBackup } from '../../../src/operations/recovery/restore.ts'
+import { rollBack } from '../../../src/operations/recovery/roll-back.ts'
 import { withMasters, withVersion, withWorkers } from '../../../src/spec/change.ts'
 import { readDeclared } from '../../../src/state/declared.ts'
 import { certificatesIn } from '../../../src/state/pki/certificates.ts'
@@ -181,7 +181,7 @@ export const restoreWith =
     story.expected = changes === undefined ? [names] : [names, ...expected]
     const limit = changes ?? 1000
     try {
-      await rebuild(story, (operation) => restoreBackup(operation, 'try', backup.id, { keyFile }), limit)
+      await rebuild(story, (operation) => rollBack(operation, 'try', backup.id, { keyFile }), limit)
       if (story.changesLeft >= 0) expect(namesUnder(secretsPath, objectsOf(story))).toEqual(names)
       seen.add((await ensureSecretsKeys(store, 'try')).keys.length > keysBefore ? 'adopted' : 'restored')
     } catch (error) {

@@ -2,18 +2,18 @@ import { maxTaskMs } from '../../../agent/tasks/protocol.ts'
 import { smokeTestNode } from '../../../agent/tasks/smoke-test.ts'
 import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
 import { takeBackup } from './backups/backup.ts'
+import { findCopies, findOldCopies } from './backups/copies.ts'
 import {
   checkDiskSpace,
   discardData,
   endRecovery,
-  findCopies,
-  findOldCopies,
   placeData,
   prepareData,
   resumePods,
   snapshotData,
   stopControlPlane,
 } from './backups/recovery.ts'
+import { holdControllerManager, salvageData } from './backups/salvage.ts'
 import { readFiles, writeFiles } from './files.ts'
 import { joinEtcd, keepSpareManifests, standBy, startControlPlane } from './healing/spare.ts'
 import { certify, restoreCertificate } from './keys/certificates.ts'
@@ -31,6 +31,7 @@ import { drainApiserver, endDrain } from './node/balancer.ts'
 import { nameEndpoint, pointKubeconfigs } from './node/endpoint.ts'
 import { freezePodNetwork } from './node/freeze-network.ts'
 import { removeReport } from './node/node-report.ts'
+import { endRepair, repairNode } from './repair.ts'
 import { applySettings, forgetSettings, rollBackSettings } from './settings/settings.ts'
 import { startAgent } from './settings/start-agent.ts'
 
@@ -51,6 +52,8 @@ export const tasks = {
   certify: exclusive(certify),
   'restore-certificate': exclusive(restoreCertificate),
   'renew-certificates': exclusive(renewCertificates),
+  'repair-node': exclusive(repairNode),
+  'end-repair': exclusive(endRepair),
   'restart-certificate-users': exclusive(() => restartCertificateUsers()),
   'begin-rotation': exclusive(beginRotation),
   'finish-stage': exclusive(finishStage),
@@ -88,6 +91,8 @@ export const tasks = {
   'old-copies': findOldCopies,
   'stop-control-plane': exclusive(stopControlPlane),
   'snapshot-data': exclusive(snapshotData),
+  'salvage-data': exclusive(salvageData),
+  'hold-controller-manager': exclusive(holdControllerManager),
   'forget-disk': exclusive(forgetDisk),
   'check-room': exclusive(checkDiskSpace),
   'discard-data': exclusive(discardData),

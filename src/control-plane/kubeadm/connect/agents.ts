@@ -23,7 +23,13 @@ export interface Agents {
   forget(host: Host): void
 }
 
-const movesData: readonly (keyof HostTasks)[] = ['backup', 'copies', 'snapshot-data', 'prepare-data']
+const movesData: readonly (keyof HostTasks)[] = [
+  'backup',
+  'copies',
+  'snapshot-data',
+  'salvage-data',
+  'prepare-data',
+]
 const taskTimeoutMs = 25 * 60_000
 
 export function openAgents(

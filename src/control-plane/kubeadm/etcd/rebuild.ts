@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { mkdtemp, rm, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { hasCode, messageWithRemedy, succeeds } from '../../../base/errors.ts'
@@ -7,15 +7,17 @@ import { asStep, type Report, warn } from '../../../base/events.ts'
 import { download } from '../../../base/exec/remote-files.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
+import { withTemporaryFolder } from '../../../base/system/files.ts'
 import { retry } from '../../../base/until.ts'
 import { planConversion } from '../../../core/plan/convert.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { revisionsPerGeneration } from '../../../core/quorum/records.ts'
 import { findNewerCopy } from '../../../core/quorum/recovery.ts'
+import { almostEmpty } from '../../../kube/etcd/salvage/damage.ts'
 import { viewEtcd } from '../../../kube/etcd/view.ts'
 import type { Component } from '../../../kube/kubeadm/static-pod.ts'
 import { type DataCopy, type LostEtcd, type RebuildContext, recoveryOutdated } from '../../control-plane.ts'
-import type { MemberFiles } from '../agent/backups/recovery.ts'
+import type { MemberFiles } from '../agent/backups/copies.ts'
 import { recoveryKey, recoveryRecordFormat } from '../host/healing-records.ts'
 import { manifestsFolder, recoverySnapshot } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
@@ -23,6 +25,7 @@ import type { ObservedCluster } from '../observe/observe.ts'
 import { changeHosts } from '../steps/change-hosts.ts'
 import { compareData } from '../steps/members.ts'
 import { type StepContext, untilReady } from '../steps/step-context.ts'
+import { fetchSalvage } from './salvage.ts'
 
 /** A reachable master that has, or had, an etcd member. */
 export type Survivor = MemberFiles & { host: SshHost }
@@ -68,16 +71,21 @@ async function replaceData(
   rebuilding: Rebuilding,
   { copies, decision: { from } }: LostEtcd,
   generation: number,
-  { withSnapshot, isRollback }: RebuildContext,
+  { withSnapshot, isRollback, salvage }: RebuildContext,
 ): Promise<void> {
   const { context, report, survivors, workers } = rebuilding
   const { agents, masters } = context
   const onAll = <T>(action: (survivor: Survivor) => Promise<T>): Promise<T[]> =>
     Promise.all(survivors.map(action))
+  const isGutted =
+    survivors.length === 1 &&
+    copies.some(({ kind, unreadable }) => kind === 'member' && unreadable === almostEmpty)
+  // Quorum means nothing for a member that serves an almost empty cluster.
+  const mayRegainQuorum = !isRollback && !isGutted
   const stop = (): Promise<unknown> =>
     asStep(report, 'stop', 'Stop the control planes', async () => {
       // The first check spares a cluster that works again. The second reads the final logs.
-      if (!isRollback) await refuseIf(rebuilding, await whyPlanOutdated(rebuilding))
+      if (mayRegainQuorum) await refuseIf(rebuilding, await whyPlanOutdated(rebuilding))
       // A former master that has just come back online could help another one keep the old cluster running.
       const manifest = `${manifestsFolder}/etcd.yaml`
       const former = mapLimit(workers, hostsAtOnce, async (host) => {
@@ -89,7 +97,7 @@ async function replaceData(
         }
       })
       await Promise.all([former, onAll(({ host }) => agents.run(host, 'stop-control-plane'))])
-      if (!isRollback) await refuseIf(rebuilding, await whyDataNewer(rebuilding, copies, from), true)
+      if (mayRegainQuorum) await refuseIf(rebuilding, await whyDataNewer(rebuilding, copies, from), true)
     })
   const flags = [
     `--initial-cluster=${survivors.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(',')}`,
@@ -124,7 +132,14 @@ async function replaceData(
     await stop()
     await withScratchFile(async (file) => {
       await asStep(report, 'copy', `Read the etcd data on ${from.where}`, async () => {
-        await agents.run(source, 'snapshot-data', { folder: (from as FolderCopy).folder })
+        const { folder } = from as FolderCopy
+        if (from.unreadable) {
+          // The member may have run since the preview.
+          const { isExact } = await fetchSalvage(context, source, { folder, omit: salvage?.omit ?? [] }, file)
+          const isAccepted = isExact || salvage?.isExact === false
+          return refuseIf(rebuilding, isAccepted ? undefined : 'its salvage is no longer exact', true)
+        }
+        await agents.run(source, 'snapshot-data', { folder })
         await download(source, recoverySnapshot, file)
         await source.run(['rm', '-f', recoverySnapshot]).catch(() => {})
       })
@@ -135,6 +150,7 @@ async function replaceData(
   if (!isRollback) await refuseIf(rebuilding, await whyPlanOutdated(rebuilding), true)
   await asStep(report, 'place', 'Activate the new data', () =>
     onAll(async ({ host }) => {
+      if (salvage?.isExact === false) await agents.run(host, 'hold-controller-manager')
       const folder = await agents.run(host, 'place-data')
       if (folder) report({ type: 'note', message: `${host.name} keeps its old data in ${folder}` })
     }),
@@ -193,10 +209,8 @@ async function refuseIf(
   throw recoveryOutdated(context.cluster.metadata.name, why)
 }
 
-async function withScratchFile(use: (file: string) => Promise<void>): Promise<void> {
-  const scratch = await mkdtemp(join(tmpdir(), 'holdfast-etcd-'))
-  await use(join(scratch, 'snapshot.db')).finally(() => rm(scratch, { recursive: true, force: true }))
-}
+const withScratchFile = (use: (file: string) => Promise<void>): Promise<void> =>
+  withTemporaryFolder(join(tmpdir(), 'holdfast-etcd-'), (folder) => use(join(folder, 'snapshot.db')))
 
 /** The agents reclaim space in a full etcd later. Masters that were offline then stay as is until the next update. */
 function unlessFull(error: unknown): void {

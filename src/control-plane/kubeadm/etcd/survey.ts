@@ -6,6 +6,8 @@ import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { within } from '../../../base/time-limit.ts'
 import { majority } from '../../../core/quorum/majority.ts'
 import { decideRecovery, rankCopies } from '../../../core/quorum/recovery.ts'
+import { almostEmpty } from '../../../kube/etcd/salvage/damage.ts'
+import { notExact } from '../../../kube/etcd/salvage/salvage.ts'
 import { viewEtcd } from '../../../kube/etcd/view.ts'
 import { dataFolderIn } from '../../../kube/kubeadm/static-pod.ts'
 import { hasSpares } from '../../../spec/host-roles.ts'
@@ -13,12 +15,13 @@ import type { Backup } from '../../../state/backups/backup.ts'
 import { isFromFuture } from '../../../state/backups/retention.ts'
 import { certificatesIn } from '../../../state/pki/certificates.ts'
 import { copyOfBackup, type DataCopy, type DataSurvey, type SurveyRequest } from '../../control-plane.ts'
-import { manifestPlaces, spareManifests, stateFolder } from '../host/paths.ts'
+import { manifestPlaces, spareManifests, stateFolder, stoppedManifests } from '../host/paths.ts'
 import { parsePrinted, printing, readFiles } from '../host/read-files.ts'
 import { nodesAuthority } from '../manifests/needed-files.ts'
 import { provideEtcdutl } from '../steps/start-agents.ts'
 import type { StepContext } from '../steps/step-context.ts'
 import { type FolderCopy, rebuildOnHosts, type Survivor } from './rebuild.ts'
+import { fetchSalvage, readEncryption } from './salvage.ts'
 
 /** Unreachable voters that could form a quorum on their own, and so keep running with the old data. Pure. */
 export const unreachableMajority = (
@@ -54,6 +57,7 @@ export async function surveyHosts(
   context: StepContext,
   { chosen, gone = [], backups }: SurveyRequest,
   report: Report,
+  planMove: DataSurvey['planMove'],
 ): Promise<DataSurvey> {
   const present = await reachableAmong(context.masters, (name) => !gone.includes(name))
   const bare: SshHost[] = []
@@ -90,13 +94,17 @@ export async function surveyHosts(
     copies.map((copy): FolderCopy => ({ ...copy, where: host.name })),
   )
   for (const { where, folder, unreadable } of found)
-    if (unreadable) warn(report, `Cannot read the etcd database in ${folder} on ${where}: ${unreadable}`)
+    if (unreadable) warn(report, `The etcd data in ${folder} on ${where} is damaged: ${unreadable}`)
   const voters = members.filter(({ isLearner }) => !isLearner)
   const names =
     voters.length > 0
       ? voters.map(({ name }) => masters.find(({ seat }) => seat === name)?.id ?? name)
       : context.wanted
-  const quorum = statuses.some(({ serves }) => serves)
+  // etcd can start on damaged data, and serve what is left of it.
+  const isGutted =
+    voters.length === 1 &&
+    found.some(({ kind, unreadable }) => kind === 'member' && unreadable === almostEmpty)
+  const quorum = !isGutted && statuses.some(({ serves }) => serves)
   // Without quorum, the member list may predate a failover. Any two masters or spares could then be a cluster.
   const isListDoubtful = !quorum && hasSpares(context.cluster.spec.hosts ?? [])
   const unreachable = (isListDoubtful ? context.masters.map(({ name }) => name) : names)
@@ -122,7 +130,8 @@ export async function surveyHosts(
       phase: 'formed',
     },
     voters: names.length,
-    answering: voters.filter(({ id }) => statuses.some(({ status }) => status?.memberId === id)).length,
+    answering: voters.filter(({ id }) => !isGutted && statuses.some(({ status }) => status?.memberId === id))
+      .length,
     quorum,
     copies: rankCopies<DataCopy>([...found, ...former.copies, ...(await backups(uuid)).map(datedCopyOf)]),
     stopped: survivors.filter(({ isStopped }) => isStopped).map(({ host }) => host.name),
@@ -139,6 +148,8 @@ export async function surveyHosts(
         report,
         `${name} has no control plane files. If it was reinstalled, its Node will be deleted, with its labels and taints, so that it can rejoin.`,
       )
+  const damaged = found.find((copy) => decision.do === 'rebuild' && decision.from === copy && copy.unreadable)
+  const source = sources.find(({ host }) => host.name === damaged?.where)?.host
   return {
     cluster: context.cluster.metadata.name,
     masters: survivors.map(({ host, etcdVersion }) => ({ id: host.name, etcdVersion })),
@@ -164,6 +175,24 @@ export async function surveyHosts(
           dependencies,
         )
     },
+    salvage:
+      damaged &&
+      source &&
+      (async (file) => {
+        const found = await fetchSalvage(context, source, { folder: damaged.folder, omit: [] }, file)
+        const isLatest = damaged.kind === 'member' && names.length === 1
+        return {
+          ...(isLatest ? found : notExact(found, 'Another member may have accepted later writes')),
+          encryption: await readEncryption(source),
+        }
+      }),
+    stop: () => Promise.all(survivors.map(({ host }) => context.agents.run(host, 'stop-control-plane'))),
+    async holdsControllers() {
+      const held = `${stoppedManifests}/kube-controller-manager.yaml`
+      const all = await Promise.all(survivors.map(({ host }) => readFiles(host, [held])))
+      return all.every((files) => files.has(held))
+    },
+    planMove: survivors.some(({ hasMoved }) => hasMoved) ? planMove : undefined,
     resume: async () => {},
   }
 }

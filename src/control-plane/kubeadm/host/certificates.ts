@@ -1,4 +1,5 @@
 import { X509Certificate } from 'node:crypto'
+import { sha256Of } from '../../../base/digest.ts'
 import { tryCall } from '../../../base/errors.ts'
 
 /** Each certificate's name in `kubeadm certs renew`, its file under /etc/kubernetes, and its CA. */
@@ -37,6 +38,10 @@ export function certificateIn(text = ''): X509Certificate | undefined {
   const inline = /client-certificate-data: *(\S+)/.exec(text)?.[1]
   return tryCall(() => new X509Certificate(inline ? Buffer.from(inline, 'base64') : text))
 }
+
+/** A digest of its key, which stays when an expired CA is signed again. */
+export const authorityIdOf = (text: string | undefined): string | undefined =>
+  tryCall(() => sha256Of(new X509Certificate(text ?? '').publicKey.export({ type: 'spki', format: 'der' })))
 
 /** Pure. @param textOf reads one of `certificateFiles` */
 export const masterCertificates = (textOf: (file: string) => string | undefined): MasterCertificate[] =>

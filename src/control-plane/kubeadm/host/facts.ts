@@ -10,7 +10,13 @@ import { bridgeFilter } from '../../../kube/network/cni.ts'
 import { noProxyIn } from '../../../kube/network/no-proxy.ts'
 import type { Fingerprint } from '../../../spec/settings/of-group.ts'
 import { fingerprintFormat } from './applied-settings.ts'
-import { certificateFiles, certificateIn, masterCertificates, namesIn } from './certificates.ts'
+import {
+  authorityIdOf,
+  certificateFiles,
+  certificateIn,
+  masterCertificates,
+  namesIn,
+} from './certificates.ts'
 import { memberMemoryFormat, whyUnmounted } from './data-disk.ts'
 import { kubeVipImage, standbyFolder } from './kube-vip.ts'
 import * as paths from './paths.ts'
@@ -67,7 +73,7 @@ export interface HostFacts {
   cniFiles: string[]
   /** kubelet's NO_PROXY; undefined if it uses no proxy. */
   noProxy?: string | undefined
-  /** The fingerprint of the cluster's CA. */
+  /** Identifies the cluster's CA. */
   authority?: string | undefined
   /** The SANs in the apiserver certificate. */
   certificateNames: string[]
@@ -219,7 +225,7 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
         .map((line) => line.split('='))
         .map(([name = '', value]) => ({ name, value })),
     ),
-    authority: certificateIn(printed.get('pki/ca.crt'))?.fingerprint256,
+    authority: authorityIdOf(printed.get('pki/ca.crt')),
     certificateNames: served ? namesIn(served.certificate) : [],
     foreignIssuer: served && !served.isOwn ? served.certificate.issuer.replaceAll('\n', ', ') : undefined,
     expiring: expiringBy(nowMs + soonMs),

@@ -18,7 +18,10 @@ import type { ObservedCluster } from './observe.ts'
 /** kubeadm introduced its current format, v1beta4, one release earlier. */
 const oldestVersion = '1.32.0'
 
-export function adoptionProblems({ version, facts, nodes, configuration }: ObservedCluster): Problem[] {
+/** What adoption needs to know. */
+export type AdoptedCluster = Pick<ObservedCluster, 'version' | 'facts' | 'nodes' | 'configuration'>
+
+export function adoptionProblems({ version, facts, nodes, configuration }: AdoptedCluster): Problem[] {
   const problems: Problem[] = []
   if (compareVersions(version, oldestVersion) < 0)
     problems.push(
@@ -80,7 +83,7 @@ function balancerOf(nodes: ObservedCluster['nodes']): { balancer?: BalancerSpec 
 }
 
 /** The settings that a previous operator gave a master's agent. */
-const settingsIn = ({ facts }: ObservedCluster): AgentSettings | undefined =>
+const settingsIn = ({ facts }: AdoptedCluster): AgentSettings | undefined =>
   [...facts.values()].find(({ settings }) => settings?.role === 'master')?.settings
 
 /** A dual-stack cluster has one CIDR per IP family. */
@@ -93,7 +96,7 @@ const ipv4Range = (ranges = ''): string | undefined =>
 /** Derives a kubeadm cluster's spec from an observation. */
 export function declarationOf(
   cluster: string,
-  observed: ObservedCluster,
+  observed: AdoptedCluster,
   logins: readonly HostSpec[],
 ): ClusterSpec {
   const { configuration, nodes } = observed

@@ -8,6 +8,7 @@ import { majority } from '../../../core/quorum/majority.ts'
 import type { PlanStep } from '../../../core/steps.ts'
 import { poolAmong } from '../../../spec/host-roles.ts'
 import type { Declaration } from '../../../spec/types.ts'
+import { writeCluster } from '../../../spec/write.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { operatorName } from '../connect/operator-lock.ts'
 import { borrowedBackupKey, type Revision, type SpecContent, writeSpecCache } from '../host/revision.ts'
@@ -17,14 +18,19 @@ import { type HostCopy, writeCopy } from './copies.ts'
 import { describeRevision, isSameRevision } from './decide.ts'
 import { backupKeyPath, contentChanges, describeChange, referencePath } from './fields.ts'
 import { legacyChangeProblems } from './legacy.ts'
+import { followMoves, type Move, movePath } from './moves.ts'
 import { type SpecSurvey, type SyncContext, surveySpec } from './sync.ts'
 
 export const authorNow = (): string => `${operatorName()} at ${timestamp()}`
 
 /** The revision with this content: the base itself if nothing has changed. */
-function nextRevision(base: Revision | undefined, content: SpecContent): Revision {
+function nextRevision(
+  base: Revision | undefined,
+  content: SpecContent,
+  moves: readonly Move[] = [],
+): Revision {
   const changed = base
-    ? contentChanges(base, content).map(({ path }) => path)
+    ? [...contentChanges(base, content).map(({ path }) => path), ...moves.map(movePath)]
     : content.backupKeys.map(backupKeyPath)
   if (base?.revision && changed.length === 0) return base
   const author = authorNow()
@@ -107,13 +113,14 @@ export async function publishSpec(
   context: SyncContext,
   name: string,
   amend?: (base: SpecContent, local: SpecContent) => SpecContent,
+  moves: readonly Move[] = [],
 ): Promise<void> {
   const survey = await surveySpec(context, name)
   const { cache, local, newest } = survey
   const { base, isFromFile, isUndone } = cache
   if ((newest?.revision ?? 0) > (base?.revision ?? 0)) throw overtaken(name)
   if (amend && !newest?.revision) return
-  const next = nextRevision(base, amend && base ? amend(base, local) : local)
+  const next = nextRevision(base, amend && base ? amend(base, local) : local, moves)
   if (!amend) announce(context, survey)
   await storeRevision(context, survey, next)
   // Without a base, this workstation is creating the cluster.
@@ -123,6 +130,16 @@ export async function publishSpec(
     isFromFile: base && isFromFile,
     isUndone: amend && isUndone,
   })
+}
+
+/** Stores a revision from which the other workstations learn the masters' new addresses. */
+export function publishMoves(context: SyncContext, name: string, moves: readonly Move[]): Promise<void> {
+  function amend(base: SpecContent): SpecContent {
+    const { spec, ...cluster } = clusterIn(base)
+    const hosts = followMoves(spec.hosts ?? [], moves)
+    return { ...base, declaration: writeCluster({ ...cluster, spec: { ...spec, hosts } }) }
+  }
+  return publishSpec(context, name, amend, moves)
 }
 
 /** With --yes, the plan is only printed at the end, and a rerun after a failure no longer has these changes. */

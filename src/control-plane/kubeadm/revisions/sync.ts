@@ -1,6 +1,7 @@
 import { type Report, warn } from '../../../base/events.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { rethrowTooNew } from '../../../base/format.ts'
+import { printable } from '../../../base/printable.ts'
 import { poolAmong } from '../../../spec/host-roles.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { writeCluster } from '../../../spec/write.ts'
@@ -33,6 +34,7 @@ import {
 } from './decide.ts'
 import { describeChange, specChanges } from './fields.ts'
 import { legacyRevision, legacySettings, unnumbered } from './legacy.ts'
+import { followMoves, movePath, movesSince } from './moves.ts'
 
 export interface SyncContext {
   store: StateStore
@@ -129,18 +131,25 @@ export async function syncSpec(context: SyncContext, name: string, mode: SpecSyn
 }
 
 async function pull({ store, report }: SyncContext, survey: SpecSurvey, newest: Revision): Promise<void> {
-  const { cluster, cache, local, storeRevision } = survey
-  const { name } = cluster.metadata
+  const { cache, local, storeRevision } = survey
+  const { name } = survey.cluster.metadata
+  const moves = movesSince(cache.base, newest)
+  const hosts = followMoves(survey.cluster.spec.hosts ?? [], moves)
+  const cluster = { ...survey.cluster, spec: { ...survey.cluster.spec, hosts } }
   const theirs = await localSpec(newest, cluster)
   const choice = chooseSpec(cluster, cache.base ?? (await assumedBase(store, survey)), newest)
   const changes = choice === 'theirs' ? specChanges(cluster, theirs) : []
   const next = cache.isFromFile && !cache.base ? cache : withSuperseded(cache, cache.base ?? local, newest)
   // The base is written last, so that a rerun repeats whatever is missing.
   await storeRecords(store, name, newest, cache.base)
-  if (changes.length > 0)
-    await store.put(keys.clusterSpec(name), writeCluster(theirs), { ifRevision: storeRevision })
+  if (changes.length + moves.length > 0)
+    await store.put(keys.clusterSpec(name), writeCluster(choice === 'theirs' ? theirs : cluster), {
+      ifRevision: storeRevision,
+    })
   await writeSpecCache(store, name, { ...next, base: newest, isUndone: undefined })
-  const lines = changes.map((change) => `\n  ${describeChange(change)}`).join('')
+  const lines = [...changes.map((change) => describeChange(change)), ...moves.map(movePath).map(printable)]
+    .map((line) => `\n  ${line}`)
+    .join('')
   if (lines || (cache.base && newest.revision > 0))
     report({
       type: 'note',

@@ -20,7 +20,7 @@ const waitOptions = { timeoutMs: 5 * 60_000, everyMs: 500 }
  */
 export async function restartDaemonSetPods(
   api: Pick<KubeApi, 'each' | 'list' | 'delete'>,
-  nodes: readonly HostNode[],
+  nodes: readonly Pick<HostNode, 'name' | 'notReady'>[],
   progress: (detail: string) => void,
   isDue: (pod: Pod) => boolean = reusesKubeconfig,
 ): Promise<void> {

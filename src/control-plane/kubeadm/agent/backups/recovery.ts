@@ -4,21 +4,19 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../../agent/command.ts'
 import { snapshotOf } from '../../../../agent/etcd/standalone.ts'
 import { readIfThere, writeIfChanged } from '../../../../agent/files.ts'
-import { HoldfastError, messageOf } from '../../../../base/errors.ts'
+import { isStopped } from '../../../../agent/stopped.ts'
+import { HoldfastError, hasCode } from '../../../../base/errors.ts'
 import { sha256OfFile } from '../../../../base/exec/local.ts'
 import { makeFolder } from '../../../../base/system/files.ts'
 import { timeLimitMs } from '../../../../base/time-limit.ts'
 import { masterManifests } from '../../../../core/plan/host-node.ts'
-import { generationOf } from '../../../../core/quorum/records.ts'
-import type { Copy } from '../../../../core/quorum/recovery.ts'
-import { readDatabaseStatus } from '../../../../kube/etcd/database.ts'
-import { readLogEnd, readLogOwner } from '../../../../kube/etcd/wal.ts'
+import { readLogOwner } from '../../../../kube/etcd/wal.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
-import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../../../../kube/kubeadm/static-pod.ts'
+import { type Component, dataFolderIn, isManifestCopy } from '../../../../kube/kubeadm/static-pod.ts'
 import * as paths from '../../host/paths.ts'
 import { withoutBootstrap } from '../../manifests/etcd-guard.ts'
-import { forgetCluster, readMemory, refuseUnmounted, whyDiskUnmounted } from '../master/data-disk.ts'
-import { clusterUuid, copyEtcdTools, ownMember, shortfallMb } from '../master/etcd.ts'
+import { forgetCluster, refuseUnmounted } from '../master/data-disk.ts'
+import { copyEtcdTools, shortfallMb } from '../master/etcd.ts'
 import { setAside } from '../master/master.ts'
 import { startKubeVip } from '../master/other-pods.ts'
 import {
@@ -30,157 +28,14 @@ import {
   processOf,
 } from '../master/static-pods.ts'
 import { useLocalApiserver } from '../node/endpoint.ts'
+import { canRunEtcd, pathsIn } from './copies.ts'
+import { markUnusable } from './salvage.ts'
 
-/** The on-disk state of a master's etcd member, whether or not it is running. */
-export interface MemberFiles {
-  /** The cluster UUID. */
-  uuid: string
-  name: string
-  peerUrl: string
-  etcdVersion: string
-  /** A recovery stopped the static pods and has not restarted all of them. */
-  isStopped: boolean
-  isPlaceholder: boolean
-  /** It runs no member, but may have data from its time as a master. */
-  isSpare: boolean
-  /** The generation that its agent followed last. */
-  followed?: number | undefined
-  /** The ID of that etcd cluster. */
-  followedId?: string | undefined
-  dataFolder: string
-  /** Why the data cannot be seen. */
-  unmounted?: string | undefined
-  /** All data on this host that etcd could be recovered from. */
-  copies: (Omit<Copy, 'where'> & { folder: string; clusterId?: string | undefined })[]
-}
+/** The tasks that replace this host's etcd data. */
 
-const maxSetAsideCopies = 3
 /** Time for a component to shut down gracefully and close its files. */
 const gracefulMs = 3_000
 const quietMs = 2_000
-
-/** @returns null if this host has neither a member nor data from a previous one */
-export async function findCopies(): Promise<MemberFiles | null> {
-  const [pods, isSpare] = [keptManifests(), !ownManifests().etcd]
-  if (!pods.etcd) return null
-  const dataFolder = dataFolderIn(pods)
-  const setAsideFolders = [...pathsIn(dataFolder, 'set-aside-'), ...pathsIn(paths.stateFolder, 'etcd-2')]
-    .sort((one, other) => statSync(other).mtimeMs - statSync(one).mtimeMs)
-    .slice(0, maxSetAsideCopies)
-  const unmounted = await whyDiskUnmounted()
-  if (isSpare && setAsideFolders.length === 0 && !unmounted) return null
-  await copyEtcdTools()
-  const memory = await readMemory()
-  const copies: MemberFiles['copies'] = []
-  // No member of this cluster wrote whatever is in a spare's data directory.
-  for (const folder of isSpare ? setAsideFolders : [dataFolder, ...setAsideFolders]) {
-    const log = await readLogEnd(folder)
-    if (!log) continue
-    const isOwn = folder === dataFolder
-    const clusterId = (await readLogOwner(folder))?.clusterId
-    const isForeign = memory?.clusterId !== undefined && memory.clusterId !== clusterId
-    copies.push({
-      kind: isOwn ? 'member' : 'set-aside',
-      folder,
-      ...(await generationIn(folder, isOwn && processOf('etcd') !== undefined)),
-      attempt: 1,
-      clusterId,
-      isForeign,
-      writtenMs: lastWriteMs(folder),
-      ...log,
-    })
-  }
-  return {
-    uuid: clusterUuid(),
-    name: flagIn(pods, 'etcd', 'name') ?? '',
-    peerUrl: flagIn(pods, 'etcd', 'initial-advertise-peer-urls') ?? '',
-    etcdVersion: /Version: (\S+)/.exec(await command('etcd', ['--version']))?.[1] ?? '',
-    isStopped: masterManifests.some(
-      (pod) => existsSync(manifestPath(pod, paths.recoveryManifests)) && !existsSync(manifestPath(pod)),
-    ),
-    isPlaceholder: existsSync(paths.placeholderMark),
-    isSpare,
-    followed: memory?.generation,
-    followedId: memory?.clusterId,
-    dataFolder,
-    unmounted,
-    copies,
-  }
-}
-
-/** Reads the data on a former master, which has no manifests or keys, and may have no etcd binaries. */
-export async function findOldCopies({
-  folders,
-}: {
-  folders: readonly string[]
-}): Promise<Pick<MemberFiles, 'copies'> & { errors: string[] }> {
-  const copies: MemberFiles['copies'] = []
-  const errors: string[] = []
-  for (const folder of folders.slice(0, maxSetAsideCopies)) {
-    try {
-      const log = await readLogEnd(folder)
-      if (!log) continue
-      const { revision, appliedIndex } = readDatabaseStatus(`${folder}/member/snap/db`)
-      copies.push({
-        kind: 'set-aside',
-        folder,
-        generation: generationOf(revision),
-        attempt: 1,
-        clusterId: (await readLogOwner(folder))?.clusterId,
-        writtenMs: lastWriteMs(folder),
-        term: log.term,
-        index: canRunEtcd() ? log.index : appliedIndex,
-      })
-    } catch (error) {
-      errors.push(`${folder}: ${messageOf(error)}`)
-    }
-  }
-  return { copies, errors }
-}
-
-const canRunEtcd = (): boolean => keptManifests().etcd !== undefined
-
-const pathsIn = (folder: string, prefix: string): string[] =>
-  (existsSync(folder) ? readdirSync(folder) : [])
-    .filter((name) => name.startsWith(prefix))
-    .map((name) => `${folder}/${name}`)
-
-const lastWriteMs = (folder: string): number =>
-  Math.max(
-    // A running member deletes its old segments.
-    ...pathsIn(`${folder}/member/wal`, '0').map(
-      (file) => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0,
-    ),
-  )
-
-/** An unreadable database must not keep the other copies from being listed. */
-export const generationIn = (
-  folder: string,
-  isRunning: boolean,
-): Promise<Pick<Copy, 'generation' | 'unreadable'>> =>
-  revisionIn(`${folder}/member/snap/db`, isRunning).then(
-    (revision) => ({ generation: generationOf(revision) }),
-    // etcdutl crashes on a truncated file, with a long stack trace.
-    (error: unknown) => ({ generation: 1, unreadable: messageOf(error).replace(/\n.*/s, '') }),
-  )
-
-async function revisionIn(file: string, isRunning: boolean): Promise<number> {
-  if (!isRunning) {
-    const args = ['snapshot', 'status', file, '--write-out=json']
-    const stdout = await command('etcdutl', args, { timeoutMs: timeLimitMs(statSync(file).size) })
-    return (JSON.parse(stdout) as { revision: number }).revision
-  }
-  const status = await ownMember()
-    .then((client) => client.status())
-    .catch(() => undefined)
-  if (status) return status.revision
-  // A running member locks its file even if it hangs, and etcdutl would wait for that lock.
-  const copy = `${paths.stateFolder}/etcd-locked.db`
-  makeFolder(paths.stateFolder)
-  return copyFile(file, copy)
-    .then(() => revisionIn(copy, false))
-    .finally(() => rm(copy, { force: true }))
-}
 
 /** Moves the static pod manifests aside, so that kubelet restarts nothing, even after a reboot. */
 export async function stopControlPlane(): Promise<void> {
@@ -210,8 +65,12 @@ export async function snapshotData({ folder }: { folder: string }): Promise<void
     await copyEtcdTools()
     await snapshotOf(folder, paths.recoverySnapshot)
   } catch (error) {
-    if (!(await logsOwnRemoval(folder))) throw error
-    await snapshotDatabase(folder)
+    if (await logsOwnRemoval(folder)) return snapshotDatabase(folder)
+    if (!hasCode(error, 'etcd-copy-broken')) throw error
+    await markUnusable(folder)
+    throw new HoldfastError('etcd-copy-broken', error.message, {
+      remedy: 'Run `holdfast recover` again. It then treats this data as damaged, and can salvage it.',
+    })
   }
 }
 
@@ -299,14 +158,21 @@ export async function placeData(): Promise<string | undefined> {
   return old
 }
 
-/** Moves these manifests back, unless a newer one has been written since. etcd never starts without its data. */
+/**
+ * Moves these manifests back, unless a newer one has been written since. etcd never starts without its data, and
+ * a controller-manager that a salvage holds stays stopped.
+ */
 export async function resumePods({ pods }: { pods: readonly Component[] }): Promise<void> {
   for (const pod of pods) {
     const kept = manifestPath(pod, paths.recoveryManifests)
     const lacksData = pod === 'etcd' && !existsSync(`${dataFolderIn(keptManifests())}/member`)
     if (existsSync(manifestPath(pod))) await rm(kept, { force: true })
+    else if (pod === 'kube-controller-manager' && isStopped(pod))
+      await moveIfThere(kept, manifestPath(pod, paths.stoppedManifests))
     else await moveIfThere(kept, lacksData ? paths.manifestWithoutData : manifestPath(pod))
   }
+  // A kubelet that has not reached an apiserver since it started never finishes removing a pod, nor starts it again.
+  if (pods.includes('etcd')) await command('systemctl', ['try-restart', 'kubelet'])
 }
 
 export async function endRecovery(): Promise<void> {

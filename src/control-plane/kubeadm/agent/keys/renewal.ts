@@ -163,6 +163,17 @@ export async function renewCertificates(request?: { names?: readonly string[] } 
       await restartUsers(renewed, renewed)
       failures.push(`the previous certificates are back, because ${messageOf(error)}`)
     })
+  throwIfFailed(failures, obstacle)
+}
+
+/** For a cluster that is down. The caller restarts the components. @throws HoldfastError `certificates-not-renewed` */
+export async function renewWithoutRestart(): Promise<void> {
+  const [nowMs, own] = [Date.now(), ownCertificates()]
+  const { failures } = await reissueCertificates(own.filter((one) => !whyNotRenewable(dated(one), nowMs)))
+  throwIfFailed(failures, obstaclesTo(own.map(dated), nowMs))
+}
+
+function throwIfFailed(failures: readonly string[], obstacle: string | undefined): void {
   if (obstacle || failures.length > 0)
     throw new HoldfastError('certificates-not-renewed', [...failures, obstacle].filter(Boolean).join('; '), {
       remedy: 'Fix the cause, then rerun the command.',

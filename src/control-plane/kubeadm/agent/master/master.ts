@@ -51,7 +51,8 @@ export async function prepareMaster({
   if (!ownManifests().etcd) await forgetCluster()
 }
 
-const timeInName = (): string => new Date().toISOString().slice(0, 19).replaceAll(/[-:]/g, '').toLowerCase()
+export const timeInName = (): string =>
+  new Date().toISOString().slice(0, 19).replaceAll(/[-:]/g, '').toLowerCase()
 
 /** Moves a member's data into a new directory on the same disk. @returns that directory */
 export async function setAside(dataFolder: string): Promise<string | undefined> {

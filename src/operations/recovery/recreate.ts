@@ -27,7 +27,7 @@ import { withKnownGoodSettings } from '../settings/known-good.ts'
 import { finishRestore } from './finish-restore.ts'
 import { type LostCluster, refuseExisting } from './lost-cluster.ts'
 import { rebuildEtcd, surveyData } from './rebuild.ts'
-import { rebuildFrom } from './restore.ts'
+import { rebuildFrom } from './roll-back.ts'
 
 type Networking = ClusterSpec['spec']['networking']
 
@@ -35,7 +35,7 @@ type Networking = ClusterSpec['spec']['networking']
  * Recreates a lost cluster: its spec, CAs and records, then its machines, then its data. It can be
  * killed at any moment and run again.
  */
-export async function restoreCluster(operation: Operation, lost: LostCluster): Promise<{ context: string }> {
+export async function recreateCluster(operation: Operation, lost: LostCluster): Promise<{ context: string }> {
   const { backup, source } = lost
   const { cluster } = backup
   const { store } = operation

@@ -11,7 +11,7 @@ import { createCluster } from '../../src/operations/cluster/create.ts'
 import type { Operation } from '../../src/operations/operation.ts'
 import { openCluster } from '../../src/operations/operation.ts'
 import { recoverCluster, refuseIfNeedless } from '../../src/operations/recovery/recover.ts'
-import { planRestore, restoreBackup } from '../../src/operations/recovery/restore.ts'
+import { planRollback, rollBack } from '../../src/operations/recovery/roll-back.ts'
 import { readUnfinished } from '../../src/operations/recovery/unfinished.ts'
 import type { Backup } from '../../src/state/backups/backup.ts'
 import { keys } from '../../src/state/store/keys.ts'
@@ -81,7 +81,7 @@ beforeEach(async () => {
 })
 afterEach(() => bed.remove())
 
-const restore = () => restoreBackup(operation, 'try', backup.id)
+const restore = () => rollBack(operation, 'try', backup.id)
 const recover = () => recoverCluster(operation, 'try', { from: undefined, show: () => {} })
 const interrupt = (command: () => Promise<unknown>) => expect(command()).rejects.toThrow('interrupted')
 
@@ -98,7 +98,7 @@ test('without room, a restore, its plan and a recovery from a backup are refused
   const refusal = { code: 'member-not-rebuilt' }
   room.isFull = true
 
-  await expect(planRestore(operation, await openCluster(operation, 'try'), backup.id)).rejects.toMatchObject(
+  await expect(planRollback(operation, await openCluster(operation, 'try'), backup.id)).rejects.toMatchObject(
     refusal,
   )
   await expect(restore()).rejects.toMatchObject(refusal)
@@ -112,7 +112,7 @@ test('without room, a restore, its plan and a recovery from a backup are refused
 test('a check for room that needs the lock is left out of the plan', async () => {
   room = { isFull: true, canPreviewSpace: false }
 
-  await planRestore(operation, await openCluster(operation, 'try'), backup.id)
+  await planRollback(operation, await openCluster(operation, 'try'), backup.id)
 
   await expect(restore()).rejects.toMatchObject({ code: 'member-not-rebuilt' })
   expect(taken).toEqual([])

@@ -49,7 +49,7 @@ interface RestorePlan {
  * What restoring a backup would do. Changes nothing.
  * @throws HoldfastError `backup-not-found`, `member-not-rebuilt`, and those of `checkRestorable`
  */
-export async function planRestore(
+export async function planRollback(
   operation: Operation,
   cluster: Cluster,
   id: string,
@@ -106,7 +106,7 @@ export function rebuildFrom(left: DataSurvey, backup: Backup, afterGeneration = 
  * cannot come back. If it is killed while data is being replaced, `recover` or the same command completes it.
  * @returns the command that undoes it, if the data could be backed up
  */
-export async function restoreBackup(
+export async function rollBack(
   operation: Operation,
   name: string,
   id: string,
@@ -117,7 +117,7 @@ export async function restoreBackup(
     operation,
     name,
     async (cluster, lock) => {
-      const plan = await planRestore(operation, cluster, id, options)
+      const plan = await planRollback(operation, cluster, id, options)
       refuseUnreachableMasters(plan.left)
       // The rebuild checks this too, but only after the backup is taken and the restore is recorded as begun.
       if (!plan.left.canPreviewSpace) await plan.left.checkSpace(plan.backup.sizeBytes, plan.backup.etcd)

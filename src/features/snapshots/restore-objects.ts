@@ -9,7 +9,7 @@ import type { Operation } from '../../operations/operation.ts'
 import { applyRestore } from './apply.ts'
 import { diffNamespace, type FieldChange, type NamespaceDiff } from './diff.ts'
 import { type AnyObject, collectionOf, isClaim, nameOf, restoredFrom, typeOf } from './objects.ts'
-import { planRestore } from './plan.ts'
+import { planObjectRestore } from './plan.ts'
 import {
   afterDeletions,
   isOtherCluster,
@@ -61,7 +61,7 @@ export async function diffWithSnapshot(
  * @throws HoldfastError `other-cluster`, `object-not-found`, `objects-unreadable`, `namespace-terminating`,
  * `volume-missing`
  */
-export async function restoreFromSnapshot(
+export async function restoreObjects(
   { report, stop }: Pick<Operation, 'report' | 'stop'>,
   sides: Sides,
   options: RestoreOptions,
@@ -89,7 +89,7 @@ export async function restoreFromSnapshot(
   }
   const read = (now: Contents) => readFacts(sides, past, now, options, isOther)
   const facts = await afterDeletions(report, target, { past, live, read }, options)
-  const steps = await withRefusals(target, planRestore(facts), options.yes)
+  const steps = await withRefusals(target, planObjectRestore(facts), options.yes)
   refuseRecreated(sides, past.namespace, facts, steps)
   const outcomes = new Map<Step, Outcome>(steps.map((step) => [step, { error: step.obstacle, warnings: [] }]))
   for (const warning of unclaimedWarnings(facts)) warn(report, printable(warning))

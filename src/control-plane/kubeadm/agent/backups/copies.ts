@@ -1,0 +1,192 @@
+import { existsSync, readdirSync, statSync } from 'node:fs'
+import { copyFile, rm } from 'node:fs/promises'
+import { isIPv4 } from 'node:net'
+import { networkInterfaces } from 'node:os'
+import { command } from '../../../../agent/command.ts'
+import { messageOf, tryCall } from '../../../../base/errors.ts'
+import { makeFolder } from '../../../../base/system/files.ts'
+import { timeLimitMs } from '../../../../base/time-limit.ts'
+import { masterManifests } from '../../../../core/plan/host-node.ts'
+import { generationOf } from '../../../../core/quorum/records.ts'
+import type { Copy } from '../../../../core/quorum/recovery.ts'
+import { readDatabaseStatus } from '../../../../kube/etcd/database.ts'
+import { hadKubeadmKey } from '../../../../kube/etcd/salvage/damage.ts'
+import { databaseIn } from '../../../../kube/etcd/salvage/salvage.ts'
+import { readLogEnd, readLogOwner } from '../../../../kube/etcd/wal.ts'
+import { dataFolderIn, flagIn, hostIn } from '../../../../kube/kubeadm/static-pod.ts'
+import * as paths from '../../host/paths.ts'
+import { readMemory, whyDiskUnmounted } from '../master/data-disk.ts'
+import { clusterUuid, copyEtcdTools, ownMember } from '../master/etcd.ts'
+import { keptManifests, manifestPath, ownManifests, processOf } from '../master/static-pods.ts'
+import { damageIn } from './salvage.ts'
+
+/** Finds the etcd data on this host. */
+
+/** The on-disk state of a master's etcd member, whether or not it is running. */
+export interface MemberFiles {
+  /** The cluster UUID. */
+  uuid: string
+  name: string
+  peerUrl: string
+  etcdVersion: string
+  /** A recovery stopped the static pods and has not restarted all of them. */
+  isStopped: boolean
+  isPlaceholder: boolean
+  /** The host has lost the member's address, or a repair of that is unfinished. */
+  hasMoved: boolean
+  /** It runs no member, but may have data from its time as a master. */
+  isSpare: boolean
+  /** The generation that its agent followed last. */
+  followed?: number | undefined
+  /** The ID of that etcd cluster. */
+  followedId?: string | undefined
+  dataFolder: string
+  /** Why the data cannot be seen. */
+  unmounted?: string | undefined
+  /** All data on this host that etcd could be recovered from. */
+  copies: (Omit<Copy, 'where'> & { folder: string; clusterId?: string | undefined })[]
+}
+
+const maxSetAsideCopies = 3
+
+/** @returns null if this host has neither a member nor data from a previous one */
+export async function findCopies(): Promise<MemberFiles | null> {
+  const [pods, isSpare] = [keptManifests(), !ownManifests().etcd]
+  if (!pods.etcd) return null
+  const dataFolder = dataFolderIn(pods)
+  const setAsideFolders = [...pathsIn(dataFolder, 'set-aside-'), ...pathsIn(paths.stateFolder, 'etcd-2')]
+    .sort((one, other) => statSync(other).mtimeMs - statSync(one).mtimeMs)
+    .slice(0, maxSetAsideCopies)
+  const unmounted = await whyDiskUnmounted()
+  if (isSpare && setAsideFolders.length === 0 && !unmounted) return null
+  await copyEtcdTools()
+  const memory = await readMemory()
+  const copies: MemberFiles['copies'] = []
+  // No member of this cluster wrote whatever is in a spare's data directory.
+  for (const folder of isSpare ? setAsideFolders : [dataFolder, ...setAsideFolders]) {
+    const isOwn = folder === dataFolder
+    // Without a readable log, the database may still be salvaged.
+    const hasDatabase = (): boolean => isOwn && existsSync(databaseIn(folder)) && hadKubeadmKey(folder)
+    const log = (await readLogEnd(folder)) ?? (hasDatabase() ? { term: 0, index: 0 } : undefined)
+    if (!log) continue
+    const isRunning = isOwn && processOf('etcd') !== undefined
+    const damage = await damageIn(folder, isRunning)
+    const clusterId = (await readLogOwner(folder))?.clusterId
+    // A recovery has replaced it, so it is no longer a choice.
+    if (damage && copies.some(({ kind, unreadable }) => kind === 'member' && !unreadable)) continue
+    const isForeign = !damage && memory?.clusterId !== undefined && memory.clusterId !== clusterId
+    copies.push({
+      kind: isOwn ? 'member' : 'set-aside',
+      folder,
+      ...(damage ? damaged(folder, damage) : await generationIn(folder, isRunning)),
+      attempt: 1,
+      clusterId,
+      isForeign,
+      writtenMs: lastWriteMs(folder),
+      ...log,
+    })
+  }
+  return {
+    uuid: clusterUuid(),
+    name: flagIn(pods, 'etcd', 'name') ?? '',
+    peerUrl: flagIn(pods, 'etcd', 'initial-advertise-peer-urls') ?? '',
+    etcdVersion: /Version: (\S+)/.exec(await command('etcd', ['--version']))?.[1] ?? '',
+    isStopped: masterManifests.some(
+      (pod) => existsSync(manifestPath(pod, paths.recoveryManifests)) && !existsSync(manifestPath(pod)),
+    ),
+    isPlaceholder: existsSync(paths.placeholderMark),
+    hasMoved: isGone(hostIn(flagIn(pods, 'etcd', 'advertise-client-urls'))) || isMoving(),
+    isSpare,
+    followed: memory?.generation,
+    followedId: memory?.clusterId,
+    dataFolder,
+    unmounted,
+    copies,
+  }
+}
+
+const isMoving = (): boolean => existsSync(paths.repairFolder('move'))
+
+const isGone = (address: string): boolean =>
+  isIPv4(address) &&
+  !Object.values(networkInterfaces()).some((own) => own?.some((one) => one.address === address))
+
+const damaged = (folder: string, unreadable: string): Pick<Copy, 'generation' | 'unreadable'> => ({
+  generation: generationOf(tryCall(() => readDatabaseStatus(databaseIn(folder)).revision) ?? 0),
+  unreadable,
+})
+
+/** Reads the data on a former master, which has no manifests or keys, and may have no etcd binaries. */
+export async function findOldCopies({
+  folders,
+}: {
+  folders: readonly string[]
+}): Promise<Pick<MemberFiles, 'copies'> & { errors: string[] }> {
+  const copies: MemberFiles['copies'] = []
+  const errors: string[] = []
+  for (const folder of folders.slice(0, maxSetAsideCopies)) {
+    try {
+      const log = await readLogEnd(folder)
+      if (!log) continue
+      const { revision, appliedIndex } = readDatabaseStatus(`${folder}/member/snap/db`)
+      copies.push({
+        kind: 'set-aside',
+        folder,
+        generation: generationOf(revision),
+        attempt: 1,
+        clusterId: (await readLogOwner(folder))?.clusterId,
+        writtenMs: lastWriteMs(folder),
+        term: log.term,
+        index: canRunEtcd() ? log.index : appliedIndex,
+      })
+    } catch (error) {
+      errors.push(`${folder}: ${messageOf(error)}`)
+    }
+  }
+  return { copies, errors }
+}
+
+export const canRunEtcd = (): boolean => keptManifests().etcd !== undefined
+
+export const pathsIn = (folder: string, prefix: string): string[] =>
+  (existsSync(folder) ? readdirSync(folder) : [])
+    .filter((name) => name.startsWith(prefix))
+    .map((name) => `${folder}/${name}`)
+
+const lastWriteMs = (folder: string): number =>
+  Math.max(
+    0,
+    // A running member deletes its old segments.
+    ...pathsIn(`${folder}/member/wal`, '0').map(
+      (file) => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0,
+    ),
+  )
+
+/** An unreadable database must not keep the other copies from being listed. */
+export const generationIn = (
+  folder: string,
+  isRunning: boolean,
+): Promise<Pick<Copy, 'generation' | 'unreadable'>> =>
+  revisionIn(`${folder}/member/snap/db`, isRunning).then(
+    (revision) => ({ generation: generationOf(revision) }),
+    // etcdutl crashes on a truncated file, with a long stack trace.
+    (error: unknown) => ({ generation: 1, unreadable: messageOf(error).replace(/\n.*/s, '') }),
+  )
+
+async function revisionIn(file: string, isRunning: boolean): Promise<number> {
+  if (!isRunning) {
+    const args = ['snapshot', 'status', file, '--write-out=json']
+    const stdout = await command('etcdutl', args, { timeoutMs: timeLimitMs(statSync(file).size) })
+    return (JSON.parse(stdout) as { revision: number }).revision
+  }
+  const status = await ownMember()
+    .then((client) => client.status())
+    .catch(() => undefined)
+  if (status) return status.revision
+  // A running member locks its file even if it hangs, and etcdutl would wait for that lock.
+  const copy = `${paths.stateFolder}/etcd-locked.db`
+  makeFolder(paths.stateFolder)
+  return copyFile(file, copy)
+    .then(() => revisionIn(copy, false))
+    .finally(() => rm(copy, { force: true }))
+}

@@ -1,0 +1,76 @@
+import { existsSync } from 'node:fs'
+import { rename, rm, symlink } from 'node:fs/promises'
+import { command } from '../../../agent/command.ts'
+import { readIfThere, writeDurably } from '../../../agent/files.ts'
+import { changeHostsFile } from '../../../agent/node/hosts-file.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import * as paths from '../host/paths.ts'
+import { masterFiles } from '../manifests/needed-files.ts'
+import { replaceText } from './files.ts'
+import { renewWithoutRestart } from './keys/renewal.ts'
+import { timeInName } from './master/master.ts'
+import { restartCertificateUsers } from './master/other-pods.ts'
+import { isActive, signal } from './master/static-pods.ts'
+
+/** The tasks that repair a node whose API may be down. */
+
+export interface NodeRepair {
+  kind: paths.RepairKind
+  /** New contents, by path. */
+  files: Record<string, string>
+  /** Also renews the master's own certificates. */
+  renews: boolean
+  restartsControlPlane: boolean
+}
+
+/** Keeps each file as it was before the first attempt. It waits for nothing, because other hosts may be needed first. */
+export async function repairNode({ kind, files, renews, restartsControlPlane }: NodeRepair): Promise<void> {
+  const changed = Object.keys(files)
+  for (const path of [...changed, ...(renews ? masterFiles : [])]) {
+    const [text, copy] = [await readIfThere(path), paths.repairFolder(kind) + path]
+    if (text !== undefined && !existsSync(copy)) await writeDurably(copy, text)
+  }
+  try {
+    for (const [path, text] of Object.entries(files)) await write(path, text)
+    if (renews) await renewWithoutRestart()
+  } finally {
+    if (restartsControlPlane) {
+      for (const component of masterManifests) signal(component, 'SIGKILL')
+      await restartCertificateUsers()
+    }
+    await restartServices(changed)
+  }
+}
+
+async function write(path: string, text: string): Promise<void> {
+  if (path === '/etc/hosts') return changeHostsFile(() => text)
+  if (path !== paths.kubeletPaths.client) return replaceText(path, text)
+  // kubelet cannot rotate its certificate unless this is a link.
+  const file = path.replace('current', timeInName())
+  await writeDurably(file, text)
+  await rm(path, { force: true })
+  await symlink(file, path)
+}
+
+async function restartServices(changed: readonly string[]): Promise<void> {
+  const has = (...files: string[]): boolean => files.some((file) => changed.includes(file))
+  await command('systemctl', ['daemon-reload'])
+  // This also ends kubelet's backoff for the pods that have been crashing.
+  await command('systemctl', ['reset-failed', 'kubelet'])
+  await command('systemctl', ['restart', 'kubelet'])
+  if (await isActive(paths.agentUnit)) await command('systemctl', ['restart', '--no-block', paths.agentUnit])
+  if (has(paths.balancerConfig, paths.balancerIdentity) && (await isActive(paths.balancerUnit)))
+    await command('systemctl', ['kill', '--kill-who=main', '--signal=USR2', paths.balancerUnit])
+  if (has(paths.redirect.script) && (await isActive(paths.balancerUnit)))
+    await command('sh', [paths.redirect.script])
+  if (has(paths.gatewayConfig)) await command('systemctl', ['restart', paths.gatewayUnit])
+}
+
+/** Marks a repair as finished. @returns the directory with the previous files, if this host has any */
+export async function endRepair({ kind }: Pick<NodeRepair, 'kind'>): Promise<string | undefined> {
+  const folder = paths.repairFolder(kind)
+  if (!existsSync(folder)) return undefined
+  const kept = `${folder}-${timeInName()}`
+  await rename(folder, kept)
+  return kept
+}

@@ -1,0 +1,70 @@
+import { messageOf } from '../../../base/errors.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
+import { type HostFacts, readHostFacts } from '../host/facts.ts'
+import { type RepairKind, repairFolder } from '../host/paths.ts'
+import { parsePrinted, printing } from '../host/read-files.ts'
+import { nodesAuthority } from '../manifests/needed-files.ts'
+import type { StepContext } from '../steps/step-context.ts'
+
+/** A node as a repair sees it. Never log it: it has private keys. */
+export interface RepairHost {
+  name: string
+  /** Its SSH address in the spec. */
+  address: string
+  host: SshHost
+  facts: HostFacts
+  /** By path. */
+  texts: ReadonlyMap<string, string>
+  /** What an unfinished repair has replaced, by the original path. */
+  originals: ReadonlyMap<string, string>
+  /** How far its clock is from this workstation's. */
+  skewMs: number
+}
+
+const script = `${printing}
+kept=$1; shift; for path; do file "$path"; file "$kept$path"; done; text clock "$(date +%s)"`
+
+/** Reads these files on every node, without the API. A host that is unreachable or no such node only causes a warning. */
+export async function observeForRepair(
+  { cluster, hostOf, warn }: StepContext,
+  kind: RepairKind,
+  paths: readonly string[],
+): Promise<RepairHost[]> {
+  const wanted = [...new Set([nodesAuthority, ...paths])]
+  async function read({ name, address }: { name: string; address: string }): Promise<RepairHost> {
+    const host = hostOf(name, address)
+    const facts = await readHostFacts(host)
+    if (!facts.files.includes('kubelet.conf')) throw new Error('it is not a node')
+    if ((facts.nodeName ?? name) !== name) throw new Error(`its address leads to ${facts.nodeName}`)
+    const { stdout } = await host.run(['sh', '-c', script, 'sh', repairFolder(kind), ...wanted])
+    const printed = parsePrinted(stdout)
+    const under = (prefix: string): Map<string, string> =>
+      new Map(
+        wanted.flatMap((path) =>
+          printed.has(prefix + path) ? [[path, printed.get(prefix + path) ?? '']] : [],
+        ),
+      )
+    const skewMs = Math.abs(Number(printed.get('clock')) * 1000 - Date.now())
+    return { name, address, host, facts, texts: under(''), originals: under(repairFolder(kind)), skewMs }
+  }
+  const skip = (name: string, why: string): [] => {
+    warn(`${name} is left as it is: ${why}`)
+    return []
+  }
+  const found = await mapLimit(cluster.spec.hosts ?? [], hostsAtOnce, (one) =>
+    read(one).catch((error: unknown) => skip(one.name, messageOf(error))),
+  )
+  const hosts = found.flat()
+  // An address may belong to another cluster's node by now.
+  const known = hosts.filter(holdsKeys).flatMap(({ facts }) => facts.authority ?? [])
+  return hosts.flatMap((one) =>
+    known.includes(one.facts.authority ?? '') ? one : skip(one.name, "it lacks this cluster's CA"),
+  )
+}
+
+export const isMaster = ({ facts }: Pick<RepairHost, 'facts'>): boolean =>
+  facts.pods['kube-apiserver'] !== undefined
+
+export const holdsKeys = (host: Pick<RepairHost, 'facts'>): boolean =>
+  isMaster(host) || host.facts.sparePods !== undefined
