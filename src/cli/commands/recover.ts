@@ -20,8 +20,8 @@ interface RecoverOptions extends CommonOptions {
 }
 
 const examples = `
-Use this if a majority of the masters lost their etcd data. It replaces no data while etcd has quorum.
-On existing hosts, it also salvages damaged data, and follows a master to its new address.
+Use this if a majority of the masters lost their etcd data. While etcd has quorum, it replaces no
+data. On existing hosts, it also salvages damaged data, and follows a master to its new address.
 
 Examples:
   holdfast recover try              List surviving members and backups

@@ -17,7 +17,7 @@ import {
 } from '../bolt.ts'
 import { type Message, parseMessage } from '../protobuf.ts'
 import { type Node, type Root, type Tree, walkTree } from './tree.ts'
-import { deletedAt, keyOf, leaseOf, type OpenFile, type Version } from './version.ts'
+import { keyOf, leaseOf, type OpenFile, type Version } from './version.ts'
 
 /** Finds revisions in every page of a database. Free pages count too, because they keep older copies. */
 
@@ -132,19 +132,19 @@ function addVersions(
     const spills = offset + value.length > pageSize
     const doubt = isGarbled(key, value) ? 'is lost' : isSound ? undefined : 'may be garbled'
     if (known?.revision === revision && doubt && (doubt === 'is lost' || known.doubt !== 'is lost')) continue
-    const version: Version = isTombstone(element.key)
-      ? deletedAt(revision)
-      : {
-          revision,
-          createRevision: found.number(fields.createRevision),
-          count: found.number(fields.version),
-          lease: leaseOf(found.bigint(fields.lease)),
-          file,
-          at: at + offset,
-          length: value.length,
-          doubt,
-        }
-    keys.set(key, Object.assign(version, { spills, isInTree: isInTree || known?.revision === revision }))
+    // A delete has nothing but its key.
+    keys.set(key, {
+      revision,
+      createRevision: found.number(fields.createRevision),
+      count: found.number(fields.version),
+      lease: leaseOf(found.bigint(fields.lease)),
+      file: isTombstone(element.key) ? undefined : file,
+      at: at + offset,
+      length: value.length,
+      doubt: isTombstone(element.key) ? undefined : doubt,
+      spills: spills && !isTombstone(element.key),
+      isInTree: isInTree || known?.revision === revision,
+    })
   }
 }
 

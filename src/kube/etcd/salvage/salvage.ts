@@ -46,8 +46,8 @@ export const databaseIn = (dataDir: string): string => join(dataDir, 'member', '
 export function salvage(dataDir: string, target: string, omit: readonly string[] = []): SalvageReport {
   return withFiles((open) => {
     const log = readDamagedLog(logFilesIn(dataDir).map(open))
-    const pages = readPages(existsSync(databaseIn(dataDir)) ? open(databaseIn(dataDir)) : undefined)
-    const { keys, leases, reasons } = rebuild(log, pages, lastNamedIndex(dataDir))
+    const database = existsSync(databaseIn(dataDir)) ? open(databaseIn(dataDir)) : undefined
+    const { keys, leases, reasons } = rebuild(log, readPages(database), lastNamedIndex(dataDir))
     const live: [string, Version][] = []
     const doubts: SalvageReport['doubts'] = []
     for (const key of omit) if (keys.delete(key)) doubts.push({ key, doubt: 'is lost' })

@@ -39,6 +39,8 @@ export interface OpenFile {
   read(at: number, length: number): Buffer
 }
 
+const maxSpareBytes = 2 ** 24
+
 /** Opens files for reading, which share one buffer. */
 export function withFiles<T>(use: (open: (path: string) => OpenFile) => T): T {
   const opened: number[] = []
@@ -52,7 +54,8 @@ export function withFiles<T>(use: (open: (path: string) => OpenFile) => T): T {
         sizeBytes,
         read(at, wanted) {
           const length = Math.max(0, Math.min(wanted, sizeBytes - at))
-          if (buffer.length < length) buffer = Buffer.alloc(length)
+          // A whole log file needs far more than anything after it.
+          if (buffer.length < length || buffer.length > length + maxSpareBytes) buffer = Buffer.alloc(length)
           return buffer.subarray(0, length && readSync(file, buffer, 0, length, at))
         },
       }
