@@ -108,7 +108,7 @@ beforeAll(async () => {
   const dataDir = join(folder, 'original')
   await start(dataDir)
   const { next, write } = apiserver()
-  for (const key of [...kubeadmKeys, systemNamespace]) await write(key, 0, '{}')
+  for (const key of [systemNamespace, ...kubeadmKeys]) await write(key, 0, '{}')
   let earlier = 0
   for (const requests of [500, 500, 500, 300, 200, 20, 5]) {
     for (let count = 0; count < requests; count++) await next()

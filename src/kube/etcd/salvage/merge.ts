@@ -24,6 +24,14 @@ interface Logged {
   isTentative: boolean
 }
 
+export const systemNamespace = '/registry/namespaces/kube-system'
+
+/** If etcd starts almost empty, an apiserver creates that namespace again. It is then younger than its objects. */
+export function hasRunEmpty(stored: Pages['keys']): boolean {
+  const createdAt = stored.get(systemNamespace)?.createRevision ?? 0
+  return kubeadmKeys.some((key) => (stored.get(key)?.createRevision || createdAt) < createdAt)
+}
+
 export interface Merged extends Store {
   /** The revisions that neither a page nor the log has. Nothing names the keys that they wrote. */
   lost: Range[]
@@ -35,10 +43,9 @@ export interface Merged extends Store {
 export function merge({ keys: stored, tree }: Pages, requests: Requests, unbrokenFrom: number): Merged {
   const { logged, leases, revoked, coveredFrom, clock } = follow(requests, stored, unbrokenFrom)
   const puts = [...stored.values()].flatMap(({ file, revision }) => (file ? revision : []))
-  const proven = tree.compactedAmong(puts)
-  // If etcd has run on a small old tree, its new pages seem to prove that everything else was compacted.
-  const isMisled = kubeadmKeys.every((key) => proven.has(stored.get(key)?.revision ?? 0))
-  const compacted = isMisled ? new Set<number>() : proven
+  // The pages that etcd then wrote seem to prove that everything between its old and new revisions was compacted.
+  const isMisled = hasRunEmpty(stored)
+  const compacted = isMisled ? new Set<number>() : tree.compactedAmong(puts)
   // An old page can be a small, valid tree.
   const hasLostStart = puts.some((revision) => revision < tree.first && !compacted.has(revision))
   const holes: Range[] = [

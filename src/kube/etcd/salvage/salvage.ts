@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { counted } from '../../../spec/nearest.ts'
-import { type Merged, merge } from './merge.ts'
+import { hasRunEmpty, type Merged, merge, systemNamespace } from './merge.ts'
 import {
   type Log,
   lastIndexOf,
@@ -90,14 +90,13 @@ function rebuild(log: Log, pages: Pages, namedIndex: number): Store & Pick<Salva
   }
 }
 
-/** An apiserver creates kube-system again if etcd starts almost empty. @returns the log up to that start */
+/** The log up to the term in which etcd started almost empty, if it has. */
 function beforeEmptyStart(log: Log, { keys }: Pages): Log | undefined {
-  if (kubeadmKeys.some((key) => keys.get(key)?.isInTree)) return undefined
+  if (!hasRunEmpty(keys) && kubeadmKeys.some((key) => keys.has(key))) return undefined
   const terms = new Set<number>()
   for (const [index, request] of requestsIn(log)) {
     const [compare] = request.type === 'transaction' ? request.compares : []
-    if (compare?.key === '/registry/namespaces/kube-system' && compare.value === 0)
-      terms.add(log.entries[index - 1]?.term ?? 0)
+    if (compare?.key === systemNamespace && compare.value === 0) terms.add(log.entries[index - 1]?.term ?? 0)
   }
   const [, later] = terms
   return later ? { ...log, entries: log.entries.filter(({ term }) => term < later) } : undefined
