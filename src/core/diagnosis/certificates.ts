@@ -1,5 +1,6 @@
 import { andList, truncated } from '../../spec/nearest.ts'
-import { type Certificate, controlPlane, type Facts, type HostFacts } from './facts.ts'
+import { masterManifests } from '../plan/host-node.ts'
+import type { Certificate, Facts, HostFacts } from './facts.ts'
 import {
   type Fault,
   type Fix,
@@ -128,7 +129,7 @@ const ofControlPlane: Rule = (host, facts) => {
   const { invalid, hasExpired, evidence } = found
   const isOnlyAdmin = invalid.every(({ name }) => name === 'admin.conf')
   const offline = [...new Set(invalid.map(keyOf))].filter((key) => !host.files.includes(key))
-  const restart = isOnlyAdmin ? [] : [restartPods(...controlPlane), restartKubelet]
+  const restart = isOnlyAdmin ? [] : [restartPods(...masterManifests), restartKubelet]
   return {
     id: hasExpired ? 'certificates-expired' : 'certificates-not-yet-valid',
     link: isOnlyAdmin ? 'endpoint' : 'host',

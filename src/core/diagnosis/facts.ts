@@ -1,3 +1,5 @@
+import type { masterManifests } from '../plan/host-node.ts'
+
 /**
  * What a diagnosis is based on. Users attach it to bug reports, so it holds no secret. Times are ISO 8601 in UTC, and
  * compare as strings. A field is undefined if it could not be read.
@@ -135,8 +137,7 @@ export interface Kubelet extends Unit, Log {
   missingCertificate?: string | undefined
 }
 
-export const controlPlane = ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler'] as const
-export type Component = (typeof controlPlane)[number]
+export type Component = (typeof masterManifests)[number]
 
 /** A static pod. */
 export interface Pod extends Log {

@@ -1,8 +1,9 @@
 import { counted } from '../../spec/nearest.ts'
-import { controlPlane, type Facts, type HostFacts } from './facts.ts'
+import { masterManifests } from '../plan/host-node.ts'
+import type { Facts, HostFacts } from './facts.ts'
 
 /** Each depends on earlier ones. */
-export const links = ['host', 'runtime', 'kubelet', ...controlPlane, 'endpoint'] as const
+export const links = ['host', 'runtime', 'kubelet', ...masterManifests, 'endpoint'] as const
 export type Link = (typeof links)[number]
 
 export interface Fix {

@@ -1,4 +1,5 @@
-import { type Component, controlPlane, type Facts, type HostFacts, type Pod } from './facts.ts'
+import { masterManifests } from '../plan/host-node.ts'
+import type { Component, Facts, HostFacts, Pod } from './facts.ts'
 import type { Link } from './finding.ts'
 
 /** Which links work, regardless of why. */
@@ -16,7 +17,7 @@ export const podOf = ({ pods }: HostFacts, component: Component): Pod | undefine
 
 /** A master without an etcd of its own uses an external one. */
 export const componentsOf = ({ role, etcd }: HostFacts): Component[] =>
-  role === 'master' ? controlPlane.filter((name) => name !== 'etcd' || etcd) : []
+  role === 'master' ? masterManifests.filter((name) => name !== 'etcd' || etcd) : []
 
 const unitSymptoms = { running: '', crashing: 'keeps exiting', stopped: 'is stopped', missing: 'is missing' }
 

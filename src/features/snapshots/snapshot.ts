@@ -5,7 +5,7 @@ import { asStep, type Progress } from '../../base/events.ts'
 import { masterFilesFormat } from '../../control-plane/kubeadm/manifests/master-files.ts'
 import { renderEncryption } from '../../kube/config/apiserver-files.ts'
 import { indexFormat, indexSnapshot } from '../../kube/etcd/snapshot-index.ts'
-import { flagIn, mainContainer, mountsOf, onHost, parsePod } from '../../kube/kubeadm/static-pod.ts'
+import { encryptionFileIn } from '../../kube/kubeadm/static-pod.ts'
 import { type BackupAccess, missingSecretsKeys, withPlainSnapshot } from '../../operations/backups/secrets.ts'
 import { backupsOf } from '../../operations/backups/store.ts'
 import type { Cluster, Operation } from '../../operations/operation.ts'
@@ -173,9 +173,7 @@ async function encryptionOfMaster(
   )
   if (record === undefined) return undefined
   const { pods, files } = masterFilesFormat.parse(record, `Backup ${backup.id}`)
-  const pod = parsePod(pods['kube-apiserver'] ?? '')
-  const inPod = flagIn(pods, 'kube-apiserver', 'encryption-provider-config')
-  const path = inPod && onHost(inPod, mountsOf(pod, mainContainer(pod, 'kube-apiserver')))
+  const path = encryptionFileIn(pods)
   const base64 = files.find((file) => file.path === path)?.base64
   return base64 && Buffer.from(base64, 'base64').toString()
 }

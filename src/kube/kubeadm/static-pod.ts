@@ -222,3 +222,10 @@ export function translateManifest(
     if (name.startsWith('kubeadm.kubernetes.io/')) annotations[name] = translate(value)
   return stringifyKubernetesYaml(pod)
 }
+
+/** The host's path of the apiserver's EncryptionConfiguration, if it has one. */
+export function encryptionFileIn(manifests: Manifests): string | undefined {
+  const pod = parsePod(manifests['kube-apiserver'] ?? '')
+  const inPod = flagIn(manifests, 'kube-apiserver', 'encryption-provider-config')
+  return inPod && onHost(inPod, mountsOf(pod, mainContainer(pod, 'kube-apiserver')))
+}

@@ -3,7 +3,8 @@ import { HoldfastError, tryCall } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
 import { printable } from '../../base/printable.ts'
 import { manifestPlaces } from '../../control-plane/kubeadm/host/paths.ts'
-import { controlPlane, type HostFacts, type Listener } from '../../core/diagnosis/facts.ts'
+import type { HostFacts, Listener } from '../../core/diagnosis/facts.ts'
+import { masterManifests } from '../../core/plan/host-node.ts'
 import { dataFolderIn, hostIn } from '../../kube/kubeadm/static-pod.ts'
 import { redactor } from '../support/redact.ts'
 import { journalLines } from './logs.ts'
@@ -111,7 +112,9 @@ export async function readHost(
     nowSeconds - Math.round(Math.min(Math.max(nowSeconds * 1000, askedMs), Date.now()) / 1000)
   const [listeners, manifests, files] = [listenersIn(first), pods.manifestsIn(first), linesOf(first, 'files')]
   const redact = redactor([...secrets, ...manifests.flatMap((one) => one.secrets)])
-  const [etcd, apiserver] = controlPlane.map((name) => manifests.find(({ component }) => component === name))
+  const [etcd, apiserver] = masterManifests.map((name) =>
+    manifests.find(({ component }) => component === name),
+  )
   const running = (one: pods.Manifest | undefined) =>
     one && pods.isListening(one, listeners) ? one : undefined
   const isMaster =
@@ -123,7 +126,7 @@ export async function readHost(
   const folder = hasEtcd ? (tryCall(() => dataFolderIn({ etcd: etcdText })) ?? dataFolderIn({})) : undefined
   const lacksPod =
     isMaster &&
-    controlPlane.some(
+    masterManifests.some(
       (name) =>
         (name !== 'etcd' || hasEtcd) && !running(manifests.find(({ component }) => component === name)),
     )

@@ -2,14 +2,9 @@ import { posix } from 'node:path'
 import { ports } from '../../base/constants.ts'
 import { messageOf, tryCall } from '../../base/errors.ts'
 import { manifestsFolder } from '../../control-plane/kubeadm/host/paths.ts'
-import {
-  type Component,
-  controlPlane,
-  type Listener,
-  type ManifestCopy,
-  type Pod,
-} from '../../core/diagnosis/facts.ts'
+import type { Component, Listener, ManifestCopy, Pod } from '../../core/diagnosis/facts.ts'
 import { keptSuffix, shellWord } from '../../core/diagnosis/finding.ts'
+import { masterManifests } from '../../core/plan/host-node.ts'
 import {
   dataFolderIn,
   type Flag,
@@ -90,7 +85,10 @@ function parseManifest([file, printed]: [string, PrintedFile]): Manifest {
     const line = offset === undefined ? '' : ` (line ${printed.text.slice(0, offset).split('\n').length})`
     manifest = { ...printed, ...empty, file, name: base, error: `${messageOf(error).slice(0, 200)}${line}` }
   }
-  return { ...manifest, component: controlPlane.find((one) => one === manifest.name.replace(/-main$/, '')) }
+  return {
+    ...manifest,
+    component: masterManifests.find((one) => one === manifest.name.replace(/-main$/, '')),
+  }
 }
 
 export const podProbes: Probes = { manifests: printFiles(`${manifestsFolder}/*`) }

@@ -73,7 +73,7 @@ export async function recoverCluster(
       if (salvage && !salvage.isExact && !options.acceptsLoss) throw inexactSalvage(name)
       // Otherwise etcd would start on its old data. That moves the manifests, so the move is planned again.
       if (move?.steps.length) await plan.survey.stop?.()
-      const moved = move && (await plan.survey.planMove?.())
+      const moved = move?.steps.length ? await plan.survey.planMove?.() : move
       await runRepair(operation, moved?.steps ?? [])
       // The members have new URLs.
       const survey = move?.steps.length ? await surveyNow() : plan.survey

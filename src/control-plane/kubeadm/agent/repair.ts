@@ -66,11 +66,8 @@ async function restartServices(changed: readonly string[]): Promise<void> {
   if (has(paths.gatewayConfig)) await command('systemctl', ['restart', paths.gatewayUnit])
 }
 
-/** Marks a repair as finished. @returns the directory with the previous files, if this host has any */
-export async function endRepair({ kind }: Pick<NodeRepair, 'kind'>): Promise<string | undefined> {
+/** A rerun takes the directory without a time for an unfinished repair. */
+export async function endRepair({ kind }: Pick<NodeRepair, 'kind'>): Promise<void> {
   const folder = paths.repairFolder(kind)
-  if (!existsSync(folder)) return undefined
-  const kept = `${folder}-${timeInName()}`
-  await rename(folder, kept)
-  return kept
+  if (existsSync(folder)) await rename(folder, `${folder}-${timeInName()}`)
 }

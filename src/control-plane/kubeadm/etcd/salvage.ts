@@ -2,7 +2,7 @@ import { HoldfastError } from '../../../base/errors.ts'
 import { download } from '../../../base/exec/remote-files.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import type { SalvageReport } from '../../../kube/etcd/salvage/salvage.ts'
-import { flagIn, mainContainer, mountsOf, onHost, parsePod } from '../../../kube/kubeadm/static-pod.ts'
+import { encryptionFileIn } from '../../../kube/kubeadm/static-pod.ts'
 import { manifestPlaces, manifestsIn, salvagedSnapshot } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 import type { StepContext } from '../steps/step-context.ts'
@@ -35,8 +35,6 @@ export async function fetchSalvage(
 /** The apiserver's EncryptionConfiguration, if it has one. */
 export async function readEncryption(host: SshHost): Promise<string | undefined> {
   const pods = manifestsIn(await readFiles(host, manifestPlaces('kube-apiserver')))
-  const pod = parsePod(pods['kube-apiserver'] ?? '')
-  const inPod = flagIn(pods, 'kube-apiserver', 'encryption-provider-config')
-  const path = inPod && onHost(inPod, mountsOf(pod, mainContainer(pod, 'kube-apiserver')))
+  const path = encryptionFileIn(pods)
   return path ? (await readFiles(host, [path])).get(path) : undefined
 }

@@ -105,11 +105,9 @@ export interface HostFacts {
   waiting?: Record<string, string> | undefined
 }
 
-const spareManifest = (name: string): string => `${paths.spareManifests}/${name}.yaml`
-
 const wholeFiles = [
   ...masterManifests.flatMap(paths.manifestPlaces),
-  ...masterManifests.map(spareManifest),
+  ...masterManifests.map(paths.spareManifest),
   ...[paths.copiedList, paths.guardFile, paths.settingsFile, paths.installedFile, paths.statusFile],
   ...[paths.balancerConfig, paths.gatewayConfig, paths.fingerprintFile, paths.memberFile, '/etc/hosts'],
 ]
@@ -187,8 +185,8 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
       (file) => /^(?:manifests|holdfast-stopped)\/([^/]+)\.ya?ml$/.exec(file)?.[1] ?? [],
     ),
     pods,
-    sparePods: masterManifests.every((name) => printed.has(spareManifest(name)))
-      ? Object.fromEntries(masterManifests.map((name) => [name, printed.get(spareManifest(name))]))
+    sparePods: masterManifests.every((name) => printed.has(paths.spareManifest(name)))
+      ? Object.fromEntries(masterManifests.map((name) => [name, printed.get(paths.spareManifest(name))]))
       : undefined,
     stopped: lines('stopped'),
     versions: masterManifests.flatMap((name) =>

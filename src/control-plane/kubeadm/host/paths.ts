@@ -11,6 +11,7 @@ export const stoppedManifests = inKubernetes('holdfast-stopped')
 export const recoveryManifests = inKubernetes('holdfast-recovery')
 /** The manifests that a spare would run as a master. */
 export const spareManifests = inKubernetes('holdfast-spare')
+export const spareManifest = (name: string): string => `${spareManifests}/${name}.yaml`
 /** Where the etcd manifest is moved if the data is missing when kubelet starts. */
 export const manifestWithoutData = inKubernetes('etcd-without-data.yaml')
 /** The original etcd manifest, which could still bootstrap a cluster. */

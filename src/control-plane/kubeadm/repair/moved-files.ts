@@ -23,10 +23,9 @@ const certificates = {
   [inKubernetes('pki/etcd/server.crt')]: authorityFiles['etcd-ca'],
   [inKubernetes('pki/etcd/peer.crt')]: authorityFiles['etcd-ca'],
 }
-const spareManifest = (name: string): string => `${paths.spareManifests}/${name}.yaml`
 /** On other hosts, these mention the address only where it no longer matters. */
 const ownFiles = [
-  ...masterManifests.flatMap((name) => [...paths.manifestPlaces(name), spareManifest(name)]),
+  ...masterManifests.flatMap((name) => [...paths.manifestPlaces(name), paths.spareManifest(name)]),
   ...[paths.originalEtcdManifest, paths.kubeletPaths.config, paths.kubeletFlagsFile],
   ...['/var/lib/kubelet/kubeadm-flags.env', '/etc/default/kubelet', '/etc/sysconfig/kubelet'],
 ]
@@ -44,7 +43,7 @@ export const movePaths = [
 const advertisedIn = (files: ReadonlyMap<string, string>): string =>
   hostIn(
     flagIn(
-      { etcd: paths.manifestsIn(files).etcd ?? files.get(spareManifest('etcd')) ?? '' },
+      { etcd: paths.manifestsIn(files).etcd ?? files.get(paths.spareManifest('etcd')) ?? '' },
       'etcd',
       'advertise-client-urls',
     ),
