@@ -189,8 +189,8 @@ export interface Repair {
 }
 
 export interface Renewal extends Repair {
-  /** The masters whose own certificates it renews. */
-  renewed: string[]
+  /** In an outage, it renews all certificates of the reachable masters at once. */
+  renewsMasters: boolean
 }
 
 /** Backs up and recovers etcd. */

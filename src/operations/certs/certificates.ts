@@ -45,10 +45,10 @@ export async function planRenewal(cluster: Cluster): Promise<{ repair: Renewal; 
     steps: [],
     finishing: [],
     notes: [],
-    renewed: [],
+    renewsMasters: false,
   }
   // In an outage, a master that is unreachable has already caused a warning.
-  return { repair, masters: repair.renewed.length > 0 ? [] : masters }
+  return { repair, masters: repair.renewsMasters ? [] : masters }
 }
 
 const titleOf = ({ id }: Machine): string => `Renew certificates on ${id}`
@@ -64,13 +64,17 @@ export const renewCertificates = (operation: Operation, name: string): Promise<v
     if (finishing.length > 0) operation.report({ type: 'note', message: describeRenewal(plan).join('\n') })
     await runRepair(operation, steps)
     const controlPlane = await cluster.controlPlane()
-    for (const master of plan.masters) {
-      throwIfStopped(operation)
-      await asStep(operation.report, master.id, titleOf(master), (progress) =>
-        controlPlane.renewCertificates(master, progress),
-      )
+    try {
+      for (const master of plan.masters) {
+        throwIfStopped(operation)
+        await asStep(operation.report, master.id, titleOf(master), (progress) =>
+          controlPlane.renewCertificates(master, progress),
+        )
+      }
+    } finally {
+      // An unreachable master must not leave the other nodes' repair unfinished.
+      await runRepair(operation, finishing)
     }
-    await runRepair(operation, finishing)
   })
 
 /** Revokes all previously exported kubeconfigs. */

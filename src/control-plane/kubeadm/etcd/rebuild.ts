@@ -13,7 +13,6 @@ import { planConversion } from '../../../core/plan/convert.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { revisionsPerGeneration } from '../../../core/quorum/records.ts'
 import { findNewerCopy } from '../../../core/quorum/recovery.ts'
-import { almostEmpty } from '../../../kube/etcd/salvage/damage.ts'
 import { viewEtcd } from '../../../kube/etcd/view.ts'
 import type { Component } from '../../../kube/kubeadm/static-pod.ts'
 import { type DataCopy, type LostEtcd, type RebuildContext, recoveryOutdated } from '../../control-plane.ts'
@@ -41,6 +40,8 @@ interface Rebuilding {
   absent: readonly SshHost[]
   /** The other reachable hosts, including spares. */
   workers: readonly SshHost[]
+  /** The only voter serves an almost empty cluster, so its quorum means nothing. */
+  isGutted?: boolean
 }
 
 const starting = { timeoutMs: 5 * 60_000, everyMs: 1_000 }
@@ -77,11 +78,7 @@ async function replaceData(
   const { agents, masters } = context
   const onAll = <T>(action: (survivor: Survivor) => Promise<T>): Promise<T[]> =>
     Promise.all(survivors.map(action))
-  const isGutted =
-    survivors.length === 1 &&
-    copies.some(({ kind, unreadable }) => kind === 'member' && unreadable === almostEmpty)
-  // Quorum means nothing for a member that serves an almost empty cluster.
-  const mayRegainQuorum = !isRollback && !isGutted
+  const mayRegainQuorum = !isRollback && !rebuilding.isGutted
   const stop = (): Promise<unknown> =>
     asStep(report, 'stop', 'Stop the control planes', async () => {
       // The first check spares a cluster that works again. The second reads the final logs.

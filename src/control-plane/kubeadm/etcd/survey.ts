@@ -168,6 +168,7 @@ export async function surveyHosts(
             context,
             report,
             survivors,
+            isGutted,
             absent: context.masters.filter((host) => !isAmong(present, host) && !gone.includes(host.name)),
             workers: await reachableAmong(others.filter((host) => !isAmong(former.foreign, host))),
           },

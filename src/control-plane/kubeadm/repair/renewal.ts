@@ -114,7 +114,7 @@ export async function planRenewal(connect: Connect): Promise<Renewal> {
         ? ['Other pods that use the API need a restart, and kubeconfigs elsewhere need the new ca.crt.']
         : []),
     ],
-    renewed: masters.map(({ name }) => name),
+    renewsMasters: masters.length > 0,
   }
 }
 
