@@ -6,6 +6,7 @@ import {
   type Fix,
   isRepairable,
   moveAside,
+  quoted,
   type Rule,
   restartKubelet,
   restartPods,
@@ -194,4 +195,15 @@ const ofKubelet: Rule = (host, facts): Fault | undefined => {
   }
 }
 
-export const certificateRules: Rule[] = [clock, authorities, ofControlPlane, ofKubelet]
+/** The controllers read their kubeconfigs once, and then wait for their leases forever. */
+const notLoaded: Rule = (host) =>
+  host.pods.flatMap(({ component: link, isRunning, errors }): Fault[] => {
+    const error = errors.at(-1) ?? ''
+    const isValid = host.certificates.every((one) => isValidAt(one, host.clock))
+    if (!link || !isRunning || !isValid || !/(resource|lease) lock.*Unauthorized/i.test(error)) return []
+    const problem = `${link} on ${host.name} still uses the certificate from before a renewal`
+    const fix = { advice: 'Restart it.', commands: [restartPods(link), restartKubelet] }
+    return [{ id: 'certificates-not-loaded', link, when: 'now', problem, evidence: quoted(link, error), fix }]
+  })
+
+export const certificateRules: Rule[] = [clock, authorities, ofControlPlane, ofKubelet, notLoaded]

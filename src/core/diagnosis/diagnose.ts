@@ -111,9 +111,8 @@ function faultsOn(host: HostFacts, facts: Facts): Fault[] {
   ]
 }
 
-/** A fault of the host shows in the links above it. */
 const isCause = (host: HostFacts, { when, link }: Fault): boolean =>
-  when === 'now' || (when === 'start' && isBroken(host, link === 'host' ? 'etcd' : link))
+  when === 'now' || (when === 'start' && isBroken(host, link))
 
 const findingOf = (host: HostFacts, { when: _, ...fault }: Fault): Finding => ({ ...fault, host: host.name })
 
@@ -156,6 +155,7 @@ function isExplained(host: HostFacts, link: Link, facts: Facts, causes: readonly
     )
   if (link !== 'endpoint') return false
   const holder = hostAt(facts, host.endpoint?.addresses?.[0] ?? '')
+  if (causes.some((cause) => cause.host === holder?.name && cause.link === 'host')) return true
   const masters = holder ? [holder] : facts.hosts.filter(({ role }) => role === 'master')
   return masters.length > 0 && !masters.some(servesApi)
 }

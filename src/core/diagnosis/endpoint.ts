@@ -53,7 +53,7 @@ const disabledBalancer: Rule = ({ name, otherUnits, listeners, endpoint }) => {
   }
 }
 
-function unheld(host: HostFacts, address: string, facts: Facts): Cause {
+function unheld(host: HostFacts, address: string, error: string, facts: Facts): Cause {
   const errors = facts.hosts.flatMap(({ name, pods }) =>
     pods
       .filter((pod) => pod.name.includes('vip'))
@@ -62,8 +62,9 @@ function unheld(host: HostFacts, address: string, facts: Facts): Cause {
   const hasVip =
     host.pods.some(({ name }) => name.includes('vip')) ||
     host.otherUnits.some(({ name }) => name === 'keepalived')
-  // Two hosts must never have the same address.
-  const takesVip = hasVip && host === facts.hosts.find(servesApi)
+  // Two hosts must never have the same address. An unexamined master may hold it, and any response means that one does.
+  const isFree = facts.absent.length === 0 && /no route|time(d )?out|deadline/i.test(error)
+  const takesVip = hasVip && isFree && host === facts.hosts.find(servesApi)
   const fix: Fix = {
     advice: `Repair the load balancer, or whatever holds ${address}.${takesVip ? ` Until then, ${host.name} can take the address. Remove it there afterwards.` : ''}`,
     commands: takesVip ? [sudo('ip', 'address', 'add', `${address}/32`, 'dev', host.device ?? 'lo')] : [],
@@ -79,10 +80,21 @@ function causeOf(host: HostFacts, endpoint: Endpoint, master: HostFacts, facts: 
   const isRefused = !/x509|tls:|logged in|Unauthorized|readyz|\[-\]/.test(error)
   if (!isRefused) return undefined
   const stopped = stoppedBalancer(holder ?? host, !holder || port !== podOf(master, 'kube-apiserver')?.port)
-  if (stopped || !holder) return stopped ?? unheld(host, address, facts)
-  if (!servesApi(holder)) return undefined
+  if (stopped || !holder) return stopped ?? unheld(host, address, error, facts)
+  if (!servesApi(holder) || !(address.startsWith('127.') || holder.addresses.includes(address)))
+    return undefined
   const own = podOf(holder, 'kube-apiserver')?.port
-  if (holder.listeners.some((one) => one.port === port))
+  const listener = holder.listeners.find((one) => one.port === port)
+  if (listener && listener.program !== 'kube-apiserver' && /EOF|reset by peer/.test(error))
+    return {
+      id: 'balancer-backends',
+      why: `${listener.program} on ${holder.name} accepts connections, but does not forward them`,
+      fix: {
+        advice: "Check that its backends are the masters' addresses, and that SELinux lets it connect.",
+        commands: [],
+      },
+    }
+  if (listener)
     return {
       id: 'endpoint-blocked',
       why: `something blocks the way to ${holder.name}`,

@@ -1,7 +1,16 @@
 import { andList, counted } from '../../spec/nearest.ts'
 import { majority } from '../quorum/majority.ts'
 import type { Facts, HostFacts } from './facts.ts'
-import { type Fault, type Fix, isRepairable, quoted, type Rule, sudo, withHoldfast } from './finding.ts'
+import {
+  type Fault,
+  type Fix,
+  isRepairable,
+  quoted,
+  type Rule,
+  stopEtcd,
+  sudo,
+  withHoldfast,
+} from './finding.ts'
 import { hostAt, isBroken, podOf } from './links.ts'
 
 /** Faults of etcd's data and its cluster. */
@@ -19,15 +28,15 @@ const damageOn = (host: HostFacts): string | undefined => {
 }
 
 const hasQuorumWithout = ({ hosts }: Facts, { name }: HostFacts): boolean =>
-  hosts.some((other) => other.name !== name && podOf(other, 'etcd')?.unready === '')
+  hosts.some((other) => other.name !== name && podOf(other, 'etcd')?.unready === '' && !other.etcd?.emptySign)
+
+/** The order matters. With only an empty directory, kubeadm's first master bootstraps a second cluster. */
+const rejoinAdvice = ({ name, etcd }: HostFacts): string =>
+  `The other members have the data. With the kubelet and etcd stopped on ${name}, move ${etcd?.folder}/member away. On another master, run \`etcdctl member remove\` and \`etcdctl member add\` for ${name}. Put the --initial-cluster that it prints, and --initial-cluster-state=existing, into etcd.yaml on ${name}. Only then start the kubelet, or etcd bootstraps an empty cluster.`
 
 function dataFix(host: HostFacts, facts: Facts): Fix {
   const keep = `Copy ${host.etcd?.folder} before you try anything else.`
-  if (hasQuorumWithout(facts, host))
-    return {
-      advice: `The other members have the data. Remove this member from etcd, and let it join again with an empty directory. ${keep}`,
-      commands: [],
-    }
+  if (hasQuorumWithout(facts, host)) return { advice: rejoinAdvice(host), commands: [] }
   if (damageOn(host) && isRepairable(facts) && (host.etcd?.peers.length ?? 0) <= 1)
     return {
       advice:
@@ -210,10 +219,15 @@ const emptyCluster: Rule = (host, facts) => {
         ? `${folder} was created since the host booted, so etcd has started without its data.`
         : 'Either etcd has started without its data or on damaged data, or the permissions of admin.conf were deleted.',
     ],
-    fix: {
-      advice: `Stop the kubelets of the other nodes, so that their pods keep running. Look for a disk that belongs on ${folder}, and otherwise see what is left of the data.`,
-      commands: withHoldfast(facts, 'recover'),
-    },
+    fix: hasQuorumWithout(facts, host)
+      ? {
+          advice: `Stop this master now, so that no client uses it. ${rejoinAdvice(host)}`,
+          commands: stopEtcd,
+        }
+      : {
+          advice: `Stop the kubelets of the other nodes, so that their pods keep running. Look for a disk that belongs on ${folder}, and otherwise see what is left of the data.`,
+          commands: withHoldfast(facts, 'recover'),
+        },
   }
 }
 

@@ -188,6 +188,8 @@ export interface Etcd {
   hasLog: boolean
   /** Its directory was created since the host booted. */
   isNew: boolean
+  /** Its files lack a ConfigMap that every kubeadm cluster has. Only read if `unmounted` is set. */
+  isEmpty?: boolean | undefined
   /** What the API says about a ConfigMap that every kubeadm cluster has, if it denies it. */
   emptySign?: string | undefined
   /** Where the data should be mounted, and is not. */

@@ -61,6 +61,8 @@ export const restartKubelet = sudo('systemctl', 'restart', 'kubelet')
 export const restartPods = (...programs: string[]): string =>
   `${sudo('pkill', '--ns=1', '--nslist=net', '-x', programs.map((name) => name.slice(0, 15)).join('|'))} || true`
 
+export const stopEtcd = [sudo('systemctl', 'stop', 'kubelet'), restartPods('etcd', 'kube-apiserver')]
+
 /** The commands that run one of Holdfast's on this cluster. */
 export const withHoldfast = ({ cluster, adoption }: Facts, command: string, flags = ''): string[] => [
   ...(adoption ? [adoption] : []),

@@ -8,8 +8,8 @@ import {
   quoted,
   type Rule,
   restartKubelet,
-  restartPods,
   shellWord,
+  stopEtcd,
   sudo,
   withHoldfast,
 } from './finding.ts'
@@ -84,12 +84,11 @@ const disks: Rule = (host) =>
 
 /** A first master bootstraps an empty cluster beneath the mount point, so this counts even if everything runs. */
 const unmountedDisk: Rule = (host) => {
-  const { unmounted, hasLog, isNew, folder, isMountDeclared } = host.etcd ?? {}
+  const { unmounted, hasLog, isNew, isEmpty, folder, isMountDeclared } = host.etcd ?? {}
   if (!unmounted) return undefined
   const isRunning = podOf(host, 'etcd')?.isRunning
-  // The cluster may have lived there for months, and the disk be the stale copy.
-  const isInDoubt = hasLog && !isNew
-  const stop = [sudo('systemctl', 'stop', 'kubelet'), restartPods('etcd', 'kube-apiserver')]
+  // The cluster may have lived there for months, and the disk be blank or stale.
+  const isInDoubt = hasLog && !(isNew && isEmpty)
   return {
     id: 'disk-unmounted',
     link: 'host',
@@ -107,7 +106,7 @@ const unmountedDisk: Rule = (host) => {
         : `Attach the disk if it is missing, and mount it on ${unmounted}.${hasLog ? ' That hides whatever was written without it.' : ''}`,
       commands:
         isMountDeclared && !isInDoubt
-          ? [...(isRunning ? stop : []), `${sudo('systemctl', 'start', unmounted)} && ${restartKubelet}`]
+          ? [...(isRunning ? stopEtcd : []), `${sudo('systemctl', 'start', unmounted)} && ${restartKubelet}`]
           : [],
     },
   }
@@ -140,7 +139,8 @@ const changedAddress: Rule = (host, facts) => {
   return {
     id: 'address-changed',
     link: 'host',
-    when: 'start',
+    // etcd and the apiserver keep their sockets, and still respond on loopback.
+    when: linksOf(host).some(({ symptom }) => symptom) ? 'now' : 'boot',
     problem: `${name} no longer has the address ${old}`,
     evidence: [
       `Its manifests, certificates and etcd member use ${old}, but it has ${andList(own) || 'no address'}.`,

@@ -28,9 +28,25 @@ const restore = (file: string, copy: ManifestCopy): string[] => [sudo('cp', copy
 
 const isFromUpgrade = ({ file }: ManifestCopy): boolean => file.includes('/kubeadm-backup-manifests')
 
-/** kubeadm keeps its backups after a successful upgrade too, so an older one has another version than the cluster. */
-const copyOf = ({ copies }: HostFacts, name: string, ageSeconds = 0): ManifestCopy | undefined =>
-  copies.find((copy) => copy.name === name && (!isFromUpgrade(copy) || copy.ageSeconds - ageSeconds < 3_600))
+const repositoryOf = (image: string): string => image.replace(/(:[^/]*)?(@.*)?$/, '')
+const tagOf = (image: string): string => image.slice(repositoryOf(image).length)
+
+/** The kubelet applies a manifest at once, so an older change is unlikely to be the cause. */
+const maxChangeAgeSeconds = 7 * 86_400
+
+/**
+ * The manifest from before a recent change. Copies lie around for years, and kubeadm keeps its own after a successful
+ * upgrade too. So one with another version counts only if the change was that upgrade.
+ */
+function copyOf({ copies, pods }: HostFacts, name: string, ageSeconds = 0): ManifestCopy | undefined {
+  const fits = (copy: ManifestCopy): boolean =>
+    isFromUpgrade(copy)
+      ? copy.ageSeconds - ageSeconds < 3_600
+      : name === 'etcd' || pods.some(({ image }) => tagOf(image) === tagOf(copy.image))
+  return ageSeconds > maxChangeAgeSeconds
+    ? undefined
+    : copies.find((copy) => copy.name === name && fits(copy))
+}
 
 /** Going back to the earlier manifest, or else only advice. An earlier etcd may have older data, or be unable to read the present. */
 function revertFix(pod: Pod, host: HostFacts, advice: string): Fix {
@@ -124,9 +140,6 @@ const badFlag: PodRule = (pod, host) => {
   }
 }
 
-const repositoryOf = (image: string): string => image.replace(/(:[^/]*)?(@.*)?$/, '')
-const tagOf = (image: string): string => image.slice(repositoryOf(image).length)
-
 const missingImage: PodRule = (pod, host) => {
   const { startError = '', image } = pod
   const { images, sandboxImage = '' } = host.runtime
@@ -209,7 +222,7 @@ const etcdServers: PodRule = (pod, { apiserver, etcd }) => {
 
 /** What a component says when something that it depends on is down. */
 const secondHand =
-  /deadline exceeded|connection refused|leader ?election lost|lost (the )?lease|x509|tls: |timed? ?out|context canceled|no route to host|storage factory|creating leases|PostStartHook|assign requested address|no space left|read-only file|permission denied|already in use|unauthorized/i
+  /deadline exceeded|connection refused|leader ?election lost|without leader elect|lost (the )?lease|x509|tls: |timed? ?out|context canceled|no route to host|storage factory|creating leases|PostStartHook|assign requested address|no space left|read-only file|permission denied|already in use|unauthorized/i
 
 const crash: PodRule = (pod, host) => {
   const error = pod.isRunning ? pod.crash : pod.startError || pod.crash

@@ -10,7 +10,7 @@ const capitalized = (text: string): string =>
 export const headlineOf = ({ isApiUp, causes: [first] }: Diagnosis): string => {
   if (!first)
     return isApiUp
-      ? 'The API is up, and nothing is broken.'
+      ? 'The API is up, and the control plane works.'
       : 'The API is down, and Holdfast does not know why.'
   return isApiUp ? `The API is up, but ${first.problem}.` : `The API is down because ${first.problem}.`
 }

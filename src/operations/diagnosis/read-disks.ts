@@ -87,6 +87,13 @@ export const largestFileProbes = (disks: readonly Disk[]): Probes =>
       ]),
   )
 
+/** Prints the files that have a key of every kubeadm cluster. */
+export const contentProbes = (dataFolder: string | undefined): Probes => ({
+  dataContent:
+    dataFolder &&
+    `cd ${shellWord(dataFolder)}/member && grep -lF /configmaps/kube-system/kubeadm-config snap/db wal/*.wal`,
+})
+
 export const withLargestFiles = (disk: Disk, third: Answers): Disk => ({
   ...disk,
   largest: linesOf(third, `largest ${disk.mountPoint}`).flatMap((line) => {

@@ -121,7 +121,11 @@ export async function readHost(
     manifests.some(({ component }) => component) ||
     (files.includes('pki/apiserver.crt') && !files.some((file) => file.startsWith('holdfast-spare/')))
   const etcdServers = pods.flagOf(apiserver, 'etcd-servers')?.split(',') ?? []
-  const hasEtcd = isMaster && (etcd !== undefined || files.includes('pki/etcd/server.crt'))
+  const addresses = [...new Set(textOf(first, 'addresses').match(/(?<= inet6? )(?!fe80)[\da-f.:]+/g))]
+  // People copy all of pki/etcd to masters with external etcd.
+  const usesOwnEtcd =
+    etcdServers.length === 0 || etcdServers.some((url) => ['localhost', ...addresses].includes(hostIn(url)))
+  const hasEtcd = isMaster && (etcd !== undefined || (files.includes('pki/etcd/server.crt') && usesOwnEtcd))
   const etcdText = etcd?.text ?? [...filesIn(first, 'etcdAside').values()][0]?.text ?? ''
   const folder = hasEtcd ? (tryCall(() => dataFolderIn({ etcd: etcdText })) ?? dataFolderIn({})) : undefined
   const lacksPod =
@@ -141,10 +145,17 @@ export async function readHost(
   ])
   const second: Answers = new Map([...ofFiles, ...ofRequests])
   const found = disks.disksIn(second)
+  const dataDisk = disks.dataDiskIn(first, second, nowSeconds - Number(textOf(first, 'uptime')))
   const [third, services] = await Promise.all([
     runProbes(
       host,
-      isForBoot ? {} : { ...disks.largestFileProbes(found), ...cluster.memberFollowUps(second, folder) },
+      isForBoot
+        ? {}
+        : {
+            ...disks.largestFileProbes(found),
+            ...disks.contentProbes(dataDisk.unmounted && folder),
+            ...cluster.memberFollowUps(second, folder),
+          },
     ),
     readServices({ host, first, second, redact, nowSeconds, listeners }),
   ])
@@ -179,7 +190,7 @@ export async function readHost(
     hasTimeService: first.get('timeService')?.ok,
     uptimeSeconds,
     cgroupVersion: textOf(first, 'cgroups') === 'cgroup2fs' ? 2 : 1,
-    addresses: [...new Set(textOf(first, 'addresses').match(/(?<= inet6? )(?!fe80)[\da-f.:]+/g))],
+    addresses,
     device: /^default .*?dev (\S+)|^[\d./]+ dev (\S+)/m.exec(textOf(first, 'route'))?.slice(1).find(Boolean),
     listeners,
     enforcesSelinux: textOf(first, 'selinux') === '1',
@@ -199,7 +210,8 @@ export async function readHost(
         ? undefined
         : {
             folder,
-            ...disks.dataDiskIn(first, second, nowSeconds - uptimeSeconds),
+            ...dataDisk,
+            isEmpty: third.has('dataContent') ? textOf(third, 'dataContent') === '' : undefined,
             ...(pods.flagOf(etcd, 'wal-dir') && { hasLog: true }),
             address: hostIn(pods.flagOf(etcd, 'advertise-client-urls')),
             emptySign: cluster.emptySignIn(second),

@@ -197,6 +197,8 @@ export function podFacts(
   }
 }
 
+const encryptionFlag = 'encryption-provider-config'
+
 /** @param dataFolder an etcd manifest for another one would take the cluster back in time */
 export const copiesIn = (
   second: Answers,
@@ -213,6 +215,12 @@ export const copiesIn = (
       (one) =>
         one.component !== 'etcd' ||
         (tryCall(() => dataFolderIn({ etcd: one.text })) === dataFolder && !flagOf(one, 'force-new-cluster')),
+    )
+    // Without this flag, the apiserver cannot read encrypted Secrets.
+    .filter((copy) =>
+      manifests.every(
+        (one) => one.name !== copy.name || !flagOf(one, encryptionFlag) || flagOf(copy, encryptionFlag),
+      ),
     )
     .map(({ name, file, image, changedSeconds }) => ({
       name,

@@ -76,6 +76,14 @@ describe('a new address', () => {
     )
   })
 
+  test.each([
+    '- --service-account-issuer=https://10.0.0.1:6443\n',
+    '- name: oidc-issuer-url\n  value: https://10.0.0.1:32000\n',
+    '{"name":"api-audiences","value":"a,https://10.0.0.1"}',
+  ])('leaves what tokens name: %j', (text) => {
+    expect(withMoves(`${text} 10.0.0.1`, [move])).toBe(`${text} 10.0.0.7`)
+  })
+
   test("keeps a certificate's key and other names, leaves other hosts' lines, and is not repeated", async () => {
     const ca = await createAuthority('kubernetes')
     const names = { dnsNames: ['kubernetes'], ipAddresses: ['10.96.0.1', '10.0.0.1', '::1'] }

@@ -188,6 +188,28 @@ const ofOneMaster: [string, (host) => unknown, string[], string[]?][] = [
     ['balancer-stopped a'],
   ],
   [
+    'a load balancer without backends',
+    (host) => {
+      Object.assign(host.endpoint, { port: 8443, error: 'Unable to connect to the server: EOF' })
+      host.listeners.push({ port: 8443, program: 'haproxy' })
+    },
+    ['balancer-backends a'],
+  ],
+  [
+    'an address that has changed without a restart',
+    (host) => {
+      host.addresses = ['127.0.0.1', '10.9.9.9']
+      host.endpoint.error = 'no route to host'
+    },
+    ['address-changed a'],
+  ],
+  [
+    'a scheduler that was not restarted after a renewal',
+    (host) =>
+      pod(host, 'scheduler').errors.push('error retrieving resource lock kube-system/x: Unauthorized'),
+    ['certificates-not-loaded a'],
+  ],
+  [
     'a kubelet that fails for a new reason',
     (host) => crashing(host, { crash: 'something new' }),
     ['unknown a'],
@@ -331,6 +353,11 @@ describe('a fix', () => {
       { unmounted: '/var/lib/etcd', isMountDeclared: true, isNew: false },
       'disk-unmounted',
     ],
+    [
+      'has been beneath the mount point since `kubeadm init`',
+      { unmounted: '/var/lib/etcd', isMountDeclared: true, isNew: true, isEmpty: false },
+      'disk-unmounted',
+    ],
   ])("never starts the kubelet while etcd's data %s", (_, data, id) => {
     const facts = healthy()
     const [host] = facts.hosts
@@ -344,13 +371,41 @@ describe('a fix', () => {
     expect(causes.flatMap(({ fix }) => fix.commands).join()).not.toContain('systemctl')
   })
 
-  test('gives a VIP to only one master', () => {
+  test.each([
+    ['an upgrade five months ago', '/etc/kubernetes/tmp/kubeadm-backup-manifests-1/kube-apiserver.yaml', 150],
+    ['another version', '/root/kube-apiserver.yaml', 0],
+  ])('never goes back to the manifest of %s', (_, file, days) => {
+    const facts = healthy()
+    const ageSeconds = days * 86_400
+    down(facts.hosts[0], 'apiserver', {
+      ageSeconds,
+      crash: 'error decoding encryption provider configuration',
+    })
+    facts.hosts[0].copies = [{ name: 'kube-apiserver', file, image: 'kube-apiserver:v1.30.2', ageSeconds }]
+
+    expect(diagnose(facts).causes).toMatchObject([{ id: 'crash', fix: { commands: [] } }])
+  })
+
+  test('stops an empty master, and not the others, which have the data', () => {
     const facts = healthy(3)
+    facts.hosts[0].etcd.emptySign = 'Forbidden'
+
+    const [{ host, fix }] = diagnose(facts).causes
+
+    expect([host, fix.commands[0]]).toEqual(['host-a', 'sudo systemctl stop kubelet'])
+  })
+
+  test.each([
+    ['no route to host', [], 1],
+    ['no route to host', [{ name: 'host-d', address: '10.9.9.4', reason: 'Permission denied' }], 0],
+    ['connection refused', [], 0],
+  ])('gives a VIP to only one master, and only if it is free (%s, %j)', (error, absent, commands) => {
+    const facts = { ...healthy(3), absent }
     for (const host of facts.hosts) {
       host.otherUnits = [{ name: 'keepalived', state: 'running', startsAtBoot: true }]
-      Object.assign(host.endpoint, { addresses: ['10.9.9.9'], error: 'no route to host' })
+      Object.assign(host.endpoint, { addresses: ['10.9.9.9'], error })
     }
 
-    expect(diagnose(facts).causes.flatMap(({ fix }) => fix.commands)).toHaveLength(1)
+    expect(diagnose(facts).causes.flatMap(({ fix }) => fix.commands)).toHaveLength(commands)
   })
 })

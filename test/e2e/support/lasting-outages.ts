@@ -119,6 +119,18 @@ export const lastingOutages = {
       ),
   },
 
+  'a renewal without a restart of the controllers': {
+    async cause({ masters: [master] }) {
+      await redate(master, Object.keys(issuedBy), -400)
+      await sh(
+        master,
+        `${startOver('kube-controller|kube-scheduler')}
+        timeout 60 sh -c 'until ss -Hltn | grep -q :10257 && ss -Hltn | grep -q :10259; do sleep 1; done'
+        kubeadm certs renew all; ${startOver()}`,
+      )
+    },
+  },
+
   "an expired kubelet's certificate": {
     async cause({ masters }) {
       await expireKubelets(masters, masters[0])

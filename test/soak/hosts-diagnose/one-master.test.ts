@@ -1,3 +1,5 @@
+import { join } from 'node:path'
+import { execa } from 'execa'
 import { beforeAll, expect, test } from 'vitest'
 import { kubectl, sh } from '../../e2e/support/administrator.ts'
 import {
@@ -11,6 +13,7 @@ import {
 import { hostBed } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { lastingOutages, swapOn } from '../../e2e/support/lasting-outages.ts'
+import { project } from '../../e2e/support/place.ts'
 
 /** Each case builds on the cluster that the one before has repaired. It is not adopted, except where a case says so. */
 const bed = hostBed('a')
@@ -44,6 +47,26 @@ test('a healthy cluster has no finding, and its files stay as they are', async (
   expect(await sh(master, 'find /etc /root /home /tmp /opt /usr/local -newer /run/before')).toBe('')
 })
 
+test('without an address, it examines the host that it runs on', async () => {
+  const [master, archive] = [bed.host('a'), join(await bed.newFolder(), 'holdfast.tar')]
+  const listed = await execa('npm', ['ls', '--omit=dev', '--all', '--parseable'], {
+    cwd: project,
+    reject: false,
+  })
+  const packages = listed.stdout.match(/node_modules\/.*/g)
+  await execa('tar', ['--create', `--file=${archive}`, 'package.json', 'src', ...packages], { cwd: project })
+  await master.host.upload(archive, '/var/tmp/holdfast.tar')
+  await master.host.upload(process.execPath, '/var/tmp/node', { mode: 0o755 })
+
+  const said = await sh(
+    master,
+    `mkdir /srv/holdfast; cd /srv/holdfast; tar -xf /var/tmp/holdfast.tar
+    HOME=$PWD /var/tmp/node src/cli/main.ts host diagnose --output=json; rm -r /srv/holdfast /var/tmp/holdfast.tar /var/tmp/node`,
+  )
+
+  expect(JSON.parse(said)).toMatchObject({ ok: true, facts: { hosts: [{ name: 'host-a' }] } })
+})
+
 test('a login without sudo gets a clear message', async () => {
   expect(await diagnoseText(bed.host('a'), 'nosudo')).toMatchObject({
     said: expect.stringMatching(/sudo on .* needs a password/),
@@ -66,6 +89,7 @@ const fixed: [OutageName, string][] = [
   ['a kubelet that is not enabled', 'kubelet-stopped'],
   ["a kubelet without kubeadm's drop-in", 'kubelet-unit'],
   ['expired certificates', 'certificates-expired'],
+  ['a renewal without a restart of the controllers', 'certificates-not-loaded'],
   ['a deleted key', 'file-missing'],
   ['a bad apiserver flag', 'bad-flag'],
   ['a copy next to a manifest', 'manifest-copy'],

@@ -81,10 +81,13 @@ export function moveOf({ name, address, facts, texts, originals }: Host): Move |
   )
 }
 
-/** Replaces whole addresses only, and all at once, because one master may have another's old address. Pure. */
+/**
+ * Replaces whole addresses only, and all at once, because one master may have another's old address. Token issuers and
+ * audiences stay, because existing tokens name them. Pure.
+ */
 export const withMoves = (text: string, moves: readonly Move[]): string =>
   text.replaceAll(
-    /(?<![\w.])\d+(?:\.\d+){3}(?!\w|\.\w)/g,
+    /(?:issuer(?:-url)?|api-audiences)\W+(?:value\W+)?[^\s"]+|(?<![\w.])\d+(?:\.\d+){3}(?!\w|\.\w)/g,
     (address) => moves.find(({ from }) => from === address)?.to ?? address,
   )
 
