@@ -67,12 +67,16 @@ export function isApiUp({ hosts }: Facts): boolean {
   return errors.length > 0 ? errors.includes('') : hosts.some(servesApi)
 }
 
-/** The links whose failure can explain this one's. A pod that runs no longer needs its kubelet. */
+/**
+ * The links whose failure can explain this one's. A pod that runs no longer needs its kubelet, unless that keeps
+ * starting another copy, as under a new node name.
+ */
 export function dependenciesOf(host: HostFacts, link: Link): Link[] {
   if (link === 'host' || link === 'runtime') return ['host']
   if (link === 'kubelet') return ['host', 'runtime']
   if (link === 'endpoint') return ['host', 'etcd', 'kube-apiserver']
-  const toStart: Link[] = podOf(host, link)?.isRunning ? [] : ['runtime', 'kubelet']
+  const pod = podOf(host, link)
+  const toStart: Link[] = pod?.isRunning && !pod.crash ? [] : ['runtime', 'kubelet']
   const toServe: Link[] = link === 'etcd' ? [] : link === 'kube-apiserver' ? ['etcd'] : ['kube-apiserver']
   return ['host', ...toStart, ...toServe]
 }

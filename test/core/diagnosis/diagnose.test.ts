@@ -210,6 +210,14 @@ const ofOneMaster: [string, (host) => unknown, string[], string[]?][] = [
     ['certificates-not-loaded a'],
   ],
   [
+    'a new host name, under which the kubelet starts etcd again',
+    (host) => {
+      host.hostname = host.kubelet.nodeName = 'renamed'
+      pod(host, 'etcd').crash = 'listen tcp 10.0.0.1:2380: bind: address already in use'
+    },
+    ['hostname-changed a'],
+  ],
+  [
     'a kubelet that fails for a new reason',
     (host) => crashing(host, { crash: 'something new' }),
     ['unknown a'],
