@@ -27,6 +27,10 @@ export const kubernetes = {
   minorVersions: ['1.35', '1.36', '1.37'],
   /** These have a module in assets/modules, so they can also be built from source. */
   supportedVersions: ['1.36.3', '1.37.3'],
+  /** On existing hosts: the first version without dockershim, and with one kubelet-config ConfigMap. */
+  oldestAdopted: '1.24',
+  /** On existing hosts: the oldest that can get more masters, and agents. */
+  oldestConverted: '1.29',
 } as const
 
 /** On each machine: one file per deliberately stopped component. */

@@ -29,11 +29,17 @@ interface UpgradeFlags extends ChangeFlags {
   leaveDataBehind?: boolean
 }
 
+interface HostFlags {
+  maxUnavailable?: MaxUnavailable
+  installKubeadm?: boolean
+  backup: boolean
+}
+
 const withUpgradeOptions = (command: CliCommand): CliCommand =>
   withChangeOptions(
     command
       .option('--kubernetes-version <version>', supportedRange, kubernetes.defaultVersion)
-      .option('--force', 'upgrade even if clients use APIs that the new version removes'),
+      .option('--force', 'upgrade even if clients use APIs that the new version removes, or it is untested'),
   )
 
 export function registerUpgrade(program: CliCommand, cli: Cli): void {
@@ -47,22 +53,48 @@ export function registerUpgrade(program: CliCommand, cli: Cli): void {
 function registerCluster(command: CliCommand, cli: Cli): void {
   withUpgradeOptions(command)
     .addOption(maxUnavailableOption())
-    .runOnCluster(async (name, options: UpgradeFlags & { maxUnavailable?: MaxUnavailable }) => {
-      const { kubernetesVersion: version, force = false, maxUnavailable } = options
+    .option('--install-kubeadm', 'on existing hosts: install each new kubeadm with apt or dnf')
+    .option('--no-backup', 'on existing hosts: do not back up etcd before each minor version')
+    .runOnCluster(async (name, options: UpgradeFlags & HostFlags) => {
+      const {
+        kubernetesVersion: version,
+        force = false,
+        maxUnavailable,
+        installKubeadm = false,
+        backup,
+      } = options
       const [{ withVersion }, { refuseUnsafeUpgrade }] = await Promise.all([
         import('../../spec/change.ts'),
         import('../../operations/cluster/upgrade-check.ts'),
       ])
-      await cli.operateOn(options, name, (_, cluster) => {
-        if (maxUnavailable !== undefined && !cluster.declaration.cluster.spec.hosts) throw hasGroups(name)
-        return refuseUnsafeUpgrade(cluster, version, { force })
+      const isOnHosts = await cli.operateOn(options, name, async (_, cluster) => {
+        if (cluster.declaration.cluster.spec.hosts) return true
+        if (maxUnavailable !== undefined) throw hasGroups(name)
+        await refuseUnsafeUpgrade(cluster, version, { force })
+        return false
+      })
+      const { upgradeHosts } = isOnHosts ? await import('../../operations/hosts/upgrade.ts') : {}
+      const flags = flagWords({
+        'max-unavailable': maxUnavailable,
+        force,
+        'install-kubeadm': installKubeadm,
+        'no-backup': !backup,
       })
       await planOrChange(cli, options, {
         cluster: name,
-        command: `upgrade cluster ${name} --kubernetes-version ${version}${flagWords({ 'max-unavailable': maxUnavailable })}`,
+        command: `upgrade cluster ${name} --kubernetes-version ${version}${flags}`,
         change: (declaration) => withVersion(declaration, version),
         replace: {},
         maxUnavailable,
+        run:
+          upgradeHosts &&
+          ((operation, _name, _change, how) =>
+            upgradeHosts(operation, name, version, {
+              ...how,
+              force,
+              backsUp: backup,
+              installsKubeadm: installKubeadm,
+            })),
       })
     })
 }

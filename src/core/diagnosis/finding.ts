@@ -1,3 +1,5 @@
+import { kubernetes } from '../../base/constants.ts'
+import { compareVersions } from '../../spec/kubernetes-version.ts'
 import { counted } from '../../spec/nearest.ts'
 import { masterManifests } from '../plan/host-node.ts'
 import type { Facts, HostFacts } from './facts.ts'
@@ -76,7 +78,7 @@ export const isRepairable = ({ hosts }: Facts): boolean =>
       !isMachine &&
       etcd &&
       files.includes('pki/ca.key') &&
-      Number(/1\.(\d+)/.exec(kubelet.version ?? '')?.[1] ?? 99) >= 32,
+      compareVersions(kubelet.version ?? kubernetes.oldestAdopted, kubernetes.oldestAdopted) >= 0,
   )
 
 export function ago(seconds: number): string {

@@ -38,6 +38,14 @@ export function planUpgrade(
   }))
 }
 
+/** The minor versions between the oldest control plane and `wanted`, such as `1.30`, and then `wanted`. Pure. */
+export function upgradeRoute({ nodes, version }: Versioned, wanted: string): string[] {
+  const running = [version, ...nodes.filter(isMaster).flatMap(versionsOf)]
+  const [, from] = versionNumbers(running.toSorted(compareVersions)[0] ?? version)
+  const between = Math.max(0, versionNumbers(wanted)[1] - from - 1)
+  return [...Array.from({ length: between }, (_, at) => `1.${from + at + 1}`), wanted]
+}
+
 const reasonOf = (from: string | undefined, wanted: string): string =>
   from ? `upgrade Kubernetes from ${from} to ${wanted}` : `its upgrade to Kubernetes ${wanted} is unfinished`
 

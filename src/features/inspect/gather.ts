@@ -7,6 +7,7 @@ import { collect } from '../../kube/api/collect.ts'
 import { deprecatedApis, deprecatedApisMetric, samplesOf } from '../../kube/api/metrics.ts'
 import type { ConfigMap, Node, Pod, PodDisruptionBudget, Service } from '../../kube/api/objects.ts'
 import { type ClusterConfiguration, isConfiguredForHa } from '../../kube/kubeadm/cluster-configuration.ts'
+import { fromOwnFormat, knownFormats } from '../../kube/kubeadm/formats.ts'
 import {
   type ApiSetting,
   hostKubeconfigsOf,
@@ -139,11 +140,10 @@ function budgetOf({ metadata, status }: PodDisruptionBudget): Budget[] {
 function kubeadmOf(text: string | undefined): Facts['kubeadm'] {
   if (text === undefined) return undefined
   try {
-    const configuration = parseKubernetesYaml<ClusterConfiguration>(text)
+    const configuration = fromOwnFormat(parseKubernetesYaml<ClusterConfiguration>(text))
     const [name = '', port] = configuration.controlPlaneEndpoint?.split(':') ?? []
-    // Before v1beta4, `extraArgs` is not a list. Holdfast has never managed such a cluster.
     const hasHoldfastRoutes =
-      configuration.apiVersion.endsWith('/v1beta4') &&
+      knownFormats.includes(configuration.apiVersion) &&
       isConfiguredForHa(configuration, { name, port: Number(port) }) &&
       !!configuration.apiServer?.certSANs?.includes('127.0.0.1') &&
       !isIP(name)

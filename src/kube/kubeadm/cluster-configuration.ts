@@ -1,6 +1,8 @@
+import { kubernetes } from '../../base/constants.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { parseKubernetesYaml, stringifyKubernetesYaml } from '../../base/kubernetes-yaml.ts'
 import { type Endpoint, hostPortOf } from '../../core/plan/host-node.ts'
+import { configFile, fromOwnFormat, inOwnFormat, knownFormats } from './formats.ts'
 import type { Component, Flag } from './static-pod.ts'
 
 export interface ExtraVolume {
@@ -15,7 +17,7 @@ interface ComponentSettings {
   extraVolumes?: ExtraVolume[]
 }
 
-/** The parts of kubeadm's ClusterConfiguration (v1beta4) that Holdfast reads or changes. The rest is preserved. */
+/** The parts of kubeadm's ClusterConfiguration that Holdfast reads or changes. The rest is preserved. */
 export interface ClusterConfiguration {
   apiVersion: string
   kind: 'ClusterConfiguration'
@@ -64,7 +66,7 @@ export function endpointIn(
 /** How an administrator changes the configuration, for remedies. */
 export const editCommand = '`kubectl -n kube-system edit configmap kubeadm-config`'
 
-/** @throws HoldfastError `cluster-not-supported` for older formats. */
+/** @throws HoldfastError `cluster-not-supported` for an unknown format. */
 export function parseClusterConfiguration(text: string | undefined): ClusterConfiguration {
   if (text === undefined) {
     throw new HoldfastError('cluster-not-supported', 'ConfigMap kubeadm-config not found', {
@@ -72,16 +74,20 @@ export function parseClusterConfiguration(text: string | undefined): ClusterConf
     })
   }
   const parsed = parseKubernetesYaml<ClusterConfiguration>(text)
-  if (parsed.apiVersion === 'kubeadm.k8s.io/v1beta4') return parsed
+  if (knownFormats.includes(parsed.apiVersion)) return fromOwnFormat(parsed)
   throw new HoldfastError(
     'cluster-not-supported',
-    `The cluster's kubeadm configuration uses ${parsed.apiVersion}, but Holdfast requires v1beta4`,
-    { remedy: 'Upgrade the cluster to Kubernetes 1.32 or later first.' },
+    `The cluster's kubeadm configuration uses ${parsed.apiVersion}, which Holdfast cannot read`,
+    {
+      remedy: /v1(alpha|beta[12])/.test(parsed.apiVersion)
+        ? `Upgrade the cluster to Kubernetes ${kubernetes.oldestAdopted} or later first. Until then, \`inspect\` works with only a kubeconfig.`
+        : 'Use a newer Holdfast release.',
+    },
   )
 }
 
 export const writeClusterConfiguration = (configuration: ClusterConfiguration): string =>
-  stringifyKubernetesYaml(configuration)
+  stringifyKubernetesYaml(inOwnFormat(configuration))
 
 /**
  * Configures a cluster for multiple masters: a shared control plane endpoint, certificate SANs for all masters, and
@@ -170,5 +176,5 @@ export function nodeConfiguration(
     },
     configuration,
   ]
-  return documents.map((document) => JSON.stringify(document)).join('\n---\n')
+  return configFile(documents)
 }

@@ -35,6 +35,7 @@ export interface ApplyOptions
     | 'maxUnavailable'
     | 'roles'
     | 'spreadsDns'
+    | 'onlyUpgrades'
     | 'keepsDestination'
     | 'keepsCharts'
   > {

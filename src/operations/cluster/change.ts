@@ -7,7 +7,8 @@ import { type Plan, planCluster } from './plan.ts'
 import { writeDeclared } from './replace.ts'
 
 /** What a command prints about a change. */
-export type ShownChange = Pick<Applied, 'cluster' | 'steps' | 'quorum' | 'problems' | 'mayBeIncomplete'>
+export type ShownChange = Pick<Applied, 'cluster' | 'steps' | 'quorum' | 'problems' | 'mayBeIncomplete'> &
+  Partial<Pick<Applied, 'notes'>>
 
 export interface ChangeOptions extends ApplyOptions {
   /** If false, the change is only planned, and nothing is stored. */
@@ -27,8 +28,8 @@ export async function changeCluster(
   change: (declaration: Declaration) => Declaration,
   { apply, beforeChange, ...options }: ChangeOptions,
 ): Promise<Applied> {
-  const { replace, maxUnavailable, roles, spreadsDns } = options
-  const asked = { change, replace, maxUnavailable, roles, spreadsDns, keepsCharts: true }
+  const { replace, maxUnavailable, roles, spreadsDns, onlyUpgrades } = options
+  const asked = { change, replace, maxUnavailable, roles, spreadsDns, onlyUpgrades, keepsCharts: true }
   if (!apply) return planCluster(operation, cluster, asked)
   const former = await withOperationLock(operation, cluster, async () => {
     const plan = await planCluster(operation, cluster, { ...asked, errorsOnly: true })

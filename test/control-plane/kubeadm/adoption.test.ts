@@ -39,8 +39,10 @@ test('adopt needs a master that it reaches, with its keys and a recent version',
     /^error.*none would be recorded/,
   )
   expect(said(adoptionProblems(seenWith({ facts: { a: { files: [] } } })))).toMatch(/^error.*pki\/ca.key/)
-  expect(said(adoptionProblems(seenWith({ version: '1.31.9' })))).toMatch(/^error.*1.32.0 or later/)
-  expect(adoptionProblems(seenWith({ version: '1.32.0' }))).toEqual([])
+  expect(said(adoptionProblems(seenWith({ version: '1.23.17' })))).toMatch(/^error.*1.24 or later/)
+  for (const version of ['1.24.0', '1.28.15', '1.38.0'])
+    expect(said(adoptionProblems(seenWith({ version })))).toMatch(/^warning[^\n]*$/)
+  for (const version of ['1.29.0', '1.37.9']) expect(adoptionProblems(seenWith({ version }))).toEqual([])
 })
 
 test('a silent master among others is adopted as a master', () => {

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { parse } from 'yaml'
 import {
   isConfiguredForHa,
   parseClusterConfiguration,
@@ -42,6 +43,26 @@ test('several masters need an endpoint, their names in certificates, and members
   expect(withMasters(after, endpoint, ['10.0.0.1'])).toEqual(after)
 })
 
-test('older formats are refused with the way out', () => {
-  expect(() => parseClusterConfiguration(stored.replace('v1beta4', 'v1beta3'))).toThrow(/v1beta3/)
+test('v1beta3 is written back with its flags as maps', () => {
+  const text = `apiVersion: kubeadm.k8s.io/v1beta3
+apiServer: {extraArgs: {event-ttl: 2h, profiling: "false"}, timeoutForControlPlane: 4m0s}
+etcd: {local: {dataDir: /data/etcd}}`
+  const endpoint = { name: 'api.shop.internal', port: 6443 }
+
+  const written = writeClusterConfiguration(withMasters(parseClusterConfiguration(text), endpoint, []))
+
+  expect(parse(written)).toMatchObject({
+    ...parse(text),
+    etcd: { local: { dataDir: '/data/etcd', extraArgs: { 'initial-cluster-state': 'existing' } } },
+  })
+  expect(isConfiguredForHa(parseClusterConfiguration(written), endpoint)).toBe(true)
+})
+
+test.each([
+  ['v1beta2', /Upgrade the cluster/],
+  ['v2', /newer Holdfast/],
+])('the format %s is refused with the way out', (format, remedy) => {
+  expect(() => parseClusterConfiguration(stored.replace('v1beta4', format))).toThrow(
+    expect.objectContaining({ remedy: expect.stringMatching(remedy) }),
+  )
 })

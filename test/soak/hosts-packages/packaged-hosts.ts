@@ -38,16 +38,24 @@ export function packagedBed(letters: string) {
   const bed = hostBed(letters, 'packaged')
   let repository: Repository | undefined
   afterAll(() => repository?.close())
-  /** Offers these versions, and installs the first. @param programs their folder, by version */
-  async function install(programs: Record<string, string>): Promise<Repository> {
+  /**
+   * Offers these versions, and installs the first.
+   * @param programs their folder, by version
+   * @param hasMinors the hosts use a repository with only the first's minor version, like Kubernetes' own
+   */
+  async function install(programs: Record<string, string>, { hasMinors = false } = {}): Promise<Repository> {
+    const [first = ''] = Object.keys(programs)
+    const path = hasMinors ? `/v${first.replace(/\.\d+$/, '')}/deb/` : ''
     const started = await startRepository(await bed.newFolder(), bed.address(1), programs)
     repository = started
     await allowOnBridge(bed.home, started.port)
     await Promise.all(
       bed.hosts.map(async (one) => {
-        await one.host.writeFile('/etc/apt/sources.list', started.source, { mode: 0o644 })
+        await one.host.writeFile('/etc/apt/sources.list', started.source.replace(' ./', `${path} ./`), {
+          mode: 0o644,
+        })
         await sh(one, `${allowInContainer}\napt-get update`)
-        await aptInstall(one, Object.keys(programs)[0] ?? '', 'kubelet', 'kubeadm', 'kubectl')
+        await aptInstall(one, first, 'kubelet', 'kubeadm', 'kubectl')
         await sh(one, 'systemctl daemon-reload; systemctl enable --now --quiet kubelet')
       }),
     )

@@ -75,6 +75,9 @@ export async function startRepository(
   const withheld = new Set<string>()
   const server = createServer(async ({ url = '' }, response) => {
     const [name, path] = [basename(url), join(folder, basename(url))]
+    const minor = /\/v(1\.\d+)\//.exec(url)?.[1]
+    if (minor && name === 'Packages')
+      return response.end(entries.filter((entry) => entry.includes(`Version: ${minor}.`)).join('\n'))
     if (withheld.has(name) || !existsSync(path)) return response.writeHead(404, { 'content-length': 0 }).end()
     createReadStream(path).pipe(response.writeHead(200, { 'content-length': (await stat(path)).size }))
   })

@@ -68,7 +68,7 @@ export async function surveyHosts(
       bare.push(host)
       return []
     }
-    await provideEtcdutl(context, host)
+    await provideEtcdutl(context, host, true)
     const files = await context.agents.run(host, 'copies')
     if (files?.unmounted && !gone.includes(host.name))
       throw new HoldfastError('disk-not-mounted', `${host.name}: ${files.unmounted}`, {

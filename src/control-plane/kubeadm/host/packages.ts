@@ -1,4 +1,4 @@
-import { messageOf } from '../../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import { type Host, HostCommandError } from '../../../base/exec/host.ts'
 import { quote } from '../../../base/exec/ssh-command.ts'
 import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
@@ -122,6 +122,30 @@ export async function holdPackages(host: Host, names: readonly string[]): Promis
 
 /** Buffers the output, because a package manager that writes to a dropped connection would die halfway. */
 const undisturbed = 'said=$("$@" 2>&1 </dev/null) || { echo "$said" >&2; exit 1; }'
+
+/** Does what `installAdvice` says. @throws HoldfastError `host-command-failed` */
+export async function installKubeadm(
+  host: Host,
+  wanted: WantedPackages,
+  repositories: readonly string[],
+): Promise<void> {
+  for (const command of switchRepository(wanted, repositories) ?? []) await host.run(['sh', '-c', command])
+  // This also fails for an unrelated repository that is gone.
+  if (wanted.manager === 'apt') await host.run(['apt-get', 'update'], { env, timeoutMs }).catch(() => {})
+  const held = await heldPackages(host, wanted.manager)
+  await installPackages(host, wanted)
+    .catch((cause: unknown) => {
+      throw new HoldfastError(
+        'host-command-failed',
+        `Cannot install kubeadm ${wanted.version} on ${host.name}: ${cause instanceof HostCommandError ? cause.stderr.trim().split('\n').slice(-3).join(' ') : messageOf(cause)}`,
+        {
+          remedy: `Give it a package repository for Kubernetes ${minorOf(wanted.version)}, then rerun the command.`,
+          cause,
+        },
+      )
+    })
+    .finally(() => holdPackages(host, held))
+}
 
 /** @throws HostCommandError */
 export async function installPackages(host: Host, wanted: WantedPackages): Promise<void> {

@@ -23,6 +23,8 @@ export const manifestPlaces = (component: string): string[] => [
   ...(component === 'etcd' ? [manifestWithoutData] : []),
 ]
 
+/** Among the member's own etcd tools, if those cannot bump a revision. */
+export const newerEtcdutl = 'etcdutl-3.6'
 /** kubeadm's configuration for the master on this host. Holds no secrets. */
 export const kubeadmFile = inKubernetes('holdfast-kubeadm.yaml')
 /** Lists the files that Holdfast copied from another master, one per line. */

@@ -13,24 +13,14 @@ import {
 } from '../../../spec/types.ts'
 import { externalEtcdError } from '../host/external-etcd.ts'
 import { type AgentSettings, clusterIn } from '../host/settings.ts'
+import { supportProblems } from '../host/versions.ts'
 import type { ObservedCluster } from './observe.ts'
-
-/** kubeadm introduced its current format, v1beta4, one release earlier. */
-const oldestVersion = '1.32.0'
 
 /** What adoption needs to know. */
 export type AdoptedCluster = Pick<ObservedCluster, 'version' | 'facts' | 'nodes' | 'configuration'>
 
 export function adoptionProblems({ version, facts, nodes, configuration }: AdoptedCluster): Problem[] {
-  const problems: Problem[] = []
-  if (compareVersions(version, oldestVersion) < 0)
-    problems.push(
-      error(
-        'cluster',
-        `it runs Kubernetes ${version}, and Holdfast needs ${oldestVersion} or later`,
-        'Upgrade it with `kubeadm upgrade` first.',
-      ),
-    )
+  const problems = supportProblems(version, false)
   const external = configuration.etcd?.external ? externalEtcdError() : undefined
   for (const { name } of external ? [] : nodes.filter(isMaster)) {
     const missing = ['pki/ca.key', 'pki/etcd/ca.key', 'pki/front-proxy-ca.key', 'pki/sa.key'].filter(

@@ -3,6 +3,7 @@ import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { connectTo } from '../../../clouds/ssh.ts'
 import { asMaster, type HostNode, newNode } from '../../../core/plan/host-node.ts'
 import type { ClusterConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
+import { formatFor } from '../../../kube/kubeadm/formats.ts'
 import { dataFolderIn, flagIn, type Manifests, versionIn } from '../../../kube/kubeadm/static-pod.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { addressesOf, type HostFacts, readHostFacts } from '../host/facts.ts'
@@ -25,7 +26,7 @@ export const nodesIn = (printed: string): { name: string; address: string }[] =>
 function configurationIn(pods: Manifests): ClusterConfiguration {
   const issuer = flagIn(pods, 'kube-apiserver', 'service-account-issuer') ?? ''
   return {
-    apiVersion: 'kubeadm.k8s.io/v1beta4',
+    apiVersion: formatFor(versionIn(pods) ?? ''),
     kind: 'ClusterConfiguration',
     kubernetesVersion: `v${versionIn(pods)}`,
     networking: {

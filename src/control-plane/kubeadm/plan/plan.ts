@@ -2,10 +2,16 @@ import type { Problem } from '../../../base/errors.ts'
 import { withCurrentRoles } from '../../../core/healing/roles.ts'
 import { certificateNames } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, planConversion } from '../../../core/plan/convert.ts'
-import { type HostNode, type HostsCluster, masterManifests, newNode } from '../../../core/plan/host-node.ts'
+import {
+  type HostNode,
+  type HostsCluster,
+  isManaged,
+  masterManifests,
+  newNode,
+} from '../../../core/plan/host-node.ts'
 import { planUncordonHosts } from '../../../core/plan/revert.ts'
 import { planUpgrade } from '../../../core/plan/upgrade-hosts.ts'
-import { versionProblems } from '../../../core/plan/versions.ts'
+import { compareVersions, versionProblems } from '../../../core/plan/versions.ts'
 import { withHosts } from '../../../spec/change.ts'
 import { assumeCurrent, hasSpares, masterNames, mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
 import type { ClusterSpec, CurrentHost, Declaration, HostSpec } from '../../../spec/types.ts'
@@ -14,6 +20,7 @@ import type { PlanRequest } from '../../control-plane.ts'
 import type { Agents } from '../connect/agents.ts'
 import { type DesiredAgentSettings, desiredAgentSettings } from '../host/agent-settings.ts'
 import type { HostFacts } from '../host/facts.ts'
+import { supportProblems } from '../host/versions.ts'
 import type { Access } from '../observe/access.ts'
 import { endpointName } from '../observe/endpoint-choice.ts'
 import { type HostsObservation, observeHosts } from '../observe/hosts.ts'
@@ -30,6 +37,7 @@ interface PlanInput extends HostsObservation {
   /** The spares that already match the masters. */
   readySpares: readonly string[]
   agentSettings: DesiredAgentSettings
+  onlyUpgrades?: boolean | undefined
 }
 
 /** Every step from the observed hosts to the spec, in order. Pure. */
@@ -40,14 +48,19 @@ export function listSteps(declaration: Declaration<CurrentHost>, input: PlanInpu
   const settings = planSettings({ upgrade, others: membership }, declaration, observed, facts)
   const changes = [...settings.beforeUpgrade, ...upgrade, ...membership, ...settings.last]
   const votersBefore = observed?.nodes.filter(({ member }) => member === 'voter').length ?? 0
+  const first = [
+    ...planAgentFiles(cluster, input, votersBefore), // The other steps run the agent's tasks.
+    ...planUncordonHosts(observed?.nodes ?? [], upgrade),
+  ]
+  // A cluster that Holdfast manages needs the other steps too: its spares would not match the masters.
+  if (input.onlyUpgrades && !isManaged(observed?.nodes ?? [])) return [...first, ...upgrade]
   const voters = changes.at(-1)?.votersAfter ?? votersBefore
   // A drain can stall a worker's upgrade, so spares go first unless the masters still change afterwards.
   const pool = poolAmong(cluster.spec.hosts ?? []).map(({ name }) => name)
   const isDeferred = ({ nodes }: ConvertStep): boolean =>
     membership.length + settings.last.length === 0 && !nodes.some((name) => pool.includes(name))
   return [
-    ...planAgentFiles(cluster, input, votersBefore), // The other steps run the agent's tasks.
-    ...planUncordonHosts(observed?.nodes ?? [], upgrade),
+    ...first,
     ...settings.beforeUpgrade,
     ...upgrade.filter((step) => !isDeferred(step)),
     ...membership, // Bootstraps the cluster, joins nodes, and adds and removes masters.
@@ -58,6 +71,8 @@ export function listSteps(declaration: Declaration<CurrentHost>, input: PlanInpu
     ...planFencing(declaration, input, voters),
   ]
 }
+
+const newest = (one: string, other: string): string => (compareVersions(one, other) < 0 ? other : one)
 
 interface Planner {
   store: StateStore
@@ -76,7 +91,7 @@ export async function planKubeadm(
   isQuick = request.roles !== 'declared',
 ): Promise<{ steps: ConvertStep[]; problems: Problem[] }> {
   const { store, agents, access } = planner
-  const { stored, stepsOnly, roles = 'current', spreadsDns } = request
+  const { stored, stepsOnly, roles = 'current', spreadsDns, onlyUpgrades } = request
   const { kubernetesVersion: version, hosts = [] } = declared.cluster.spec
   const observation = await observeHosts(access(declared.cluster), hosts, { isQuick })
   const { observed } = observation
@@ -96,6 +111,7 @@ export async function planKubeadm(
   const listed = listSteps(declaration, {
     ...observation,
     upgrade: upgrade.steps,
+    onlyUpgrades,
     agentSettings: await desiredAgentSettings(store, cluster, await agents.sha256()),
     readySpares: observed ? await currentSpares(access(cluster), cluster, observed) : [],
   })
@@ -108,7 +124,13 @@ export async function planKubeadm(
   if (stepsOnly) return { steps, problems: [] }
   // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
   const mayDowngrade = upgrade.steps.length === 0 && stored.cluster.spec.kubernetesVersion !== version
+  const support =
+    observed && !onlyUpgrades && steps.length > 0
+      ? supportProblems(newest(version, observed.version), true)
+      : []
+  if (support.some(({ severity }) => severity === 'error')) return { steps: [], problems: support }
   const problems = [
+    ...support,
     ...(observed && mayDowngrade ? versionProblems(version, [observed.version]) : []),
     ...upgrade.problems,
     ...dns.problems,

@@ -23,8 +23,8 @@ import type { KubeletConfig } from '../manifests/kubelet-config.ts'
 import type { Access } from '../observe/access.ts'
 import { type Installation, readInstallation, readSharedKubeletConfig } from '../observe/installation.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
-import { addonDriftProblems, readAddons } from '../preflight/addon-drift.ts'
-import { upgradePreflight } from '../preflight/kubeadm.ts'
+import { addonDriftProblems, readAddons, reinstallProblems } from '../preflight/addon-drift.ts'
+import { hasUpgradePhases, upgradePreflight } from '../preflight/kubeadm.ts'
 import { kubeletProblems } from '../preflight/kubelet.ts'
 import {
   binaryProblems,
@@ -93,6 +93,7 @@ export async function upgradePlan(
             (await readInstalled(api)).map(({ name }) => name),
           )
         : []),
+      ...(hasMasters && !hasUpgradePhases(version) ? await reinstallProblems(api) : []),
       ...warnings,
     ],
   }
@@ -148,7 +149,7 @@ async function examineNode(
       ...(isOwn ? [] : runtimeVersionProblems(name, runtime, version)),
       ...diskSpaceProblems(name, installation),
       ...(etcd ? etcdProblems(name, observed.etcd, etcd) : []),
-      ...(canAsk ? await upgradePreflight(host, verb, version) : []),
+      ...(canAsk && hasUpgradePhases(version) ? await upgradePreflight(host, verb, version) : []),
     ],
   }
 }

@@ -1,7 +1,8 @@
-import { type Problem, warning } from '../../../base/errors.ts'
+import { error, type Problem, warning } from '../../../base/errors.ts'
 import { isObject } from '../../../base/shape.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import type { Deployment } from '../../../kube/api/objects.ts'
+import { configMapPath } from '../observe/observe.ts'
 
 /** The workloads that `kubeadm upgrade` replaces, by phase name. */
 const paths = {
@@ -27,6 +28,21 @@ export const phasesToSkip = (addons: KubeadmAddons, kept: readonly string[] = []
   Object.entries(addons).flatMap(([name, workload]) =>
     workload && !kept.includes(name) ? [] : `addon/${name}`,
   )
+
+/** A kubeadm that cannot skip phases installs each add-on that still has its ConfigMap. */
+export async function reinstallProblems(api: KubeApi): Promise<Problem[]> {
+  const problems: Problem[] = []
+  for (const [name, workload] of Object.entries(await readAddons(api)))
+    if (!workload && (await api.tryGet(configMapPath(name))))
+      problems.push(
+        error(
+          `kubeadm-config`,
+          `kubeadm would reinstall ${name}, because its ConfigMap still exists`,
+          `Save that ConfigMap, and run \`kubectl -n kube-system delete configmap ${name}\`.`,
+        ),
+      )
+  return problems
+}
 
 /** The field paths in a managedFields set, down to container fields. */
 function fieldsIn(set: unknown, path: readonly string[] = []): string[] {

@@ -1,11 +1,13 @@
 import { error, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import { type Host, HostCommandError } from '../../../base/exec/host.ts'
+import { configFile, formatFor } from '../../../kube/kubeadm/formats.ts'
+import { compareVersions } from '../../../spec/kubernetes-version.ts'
 import { withoutProxy } from '../host/login-proxy.ts'
 
 /** kubeadm 1.34 only prints this and continues. */
 const noRuntime = "Couldn't create the interface used for talking to the container runtime:"
 
-/** The config sets dryRun, because not every phase has the flag. A dry run writes only to the temporary directory. */
+/** The config sets dryRun if it can, because not every phase has the flag. A dry run writes only to the temporary directory. */
 const script = `
 folder=$(mktemp -d) || exit
 trap 'rm -rf "$folder"' EXIT
@@ -18,7 +20,7 @@ exit $code`
 const timeoutMs = 3 * 60_000
 
 /** kubeadm would stop at these, although the cluster works with them. They are shown as warnings. */
-const tolerated = ['SystemVerification', 'CoreDNSUnsupportedPlugins', 'CoreDNSMigration']
+export const tolerated = ['SystemVerification', 'CoreDNSUnsupportedPlugins', 'CoreDNSMigration']
 
 /** `hostProblems` covers these checks, for the role that the host gets. */
 const examined =
@@ -63,11 +65,10 @@ function remedyFor(check: string): string {
 async function askKubeadm(
   host: Host,
   args: readonly string[],
+  version: string,
   documents: readonly object[],
 ): Promise<Problem[]> {
-  const input = documents
-    .map((document) => JSON.stringify({ apiVersion: 'kubeadm.k8s.io/v1beta4', ...document }))
-    .join('\n---\n')
+  const input = configFile(documents.map((document) => ({ apiVersion: formatFor(version), ...document })))
   const command = [
     'sh',
     '-c',
@@ -76,6 +77,7 @@ async function askKubeadm(
     ...args,
     'phase',
     'preflight',
+    ...(input.includes('"dryRun"') ? [] : ['--dry-run']),
     `--ignore-preflight-errors=${tolerated}`,
   ] as const
   try {
@@ -92,30 +94,25 @@ async function askKubeadm(
 
 /** What would stop `kubeadm init` or `kubeadm join` on a host that is not a node yet. */
 export const initPreflight = (host: Host, address: string, version: string): Promise<Problem[]> =>
-  askKubeadm(
-    host,
-    ['init'],
-    [
-      {
-        kind: 'InitConfiguration',
-        dryRun: true,
-        localAPIEndpoint: { advertiseAddress: address },
-        nodeRegistration: { name: host.name },
-      },
-      { kind: 'ClusterConfiguration', kubernetesVersion: `v${version}` },
-    ],
-  )
+  askKubeadm(host, ['init'], version, [
+    {
+      kind: 'InitConfiguration',
+      dryRun: true,
+      localAPIEndpoint: { advertiseAddress: address },
+      nodeRegistration: { name: host.name },
+    },
+    { kind: 'ClusterConfiguration', kubernetesVersion: `v${version}` },
+  ])
 
-/** What would stop `kubeadm upgrade`. The host must have the new kubeadm. */
+/** Before that, `kubeadm upgrade apply` can neither run nor skip single phases. */
+export const hasUpgradePhases = (version: string): boolean => compareVersions(version, '1.32.0') >= 0
+
+/** What would stop `kubeadm upgrade`. The host must have the new kubeadm, with `hasUpgradePhases`. */
 export const upgradePreflight = (host: Host, verb: 'apply' | 'node', version: string): Promise<Problem[]> =>
-  askKubeadm(
-    host,
-    ['upgrade', verb],
-    [
-      {
-        kind: 'UpgradeConfiguration',
-        apply: { kubernetesVersion: `v${version}`, dryRun: true },
-        node: { dryRun: true },
-      },
-    ],
-  )
+  askKubeadm(host, ['upgrade', verb], version, [
+    {
+      kind: 'UpgradeConfiguration',
+      apply: { kubernetesVersion: `v${version}`, dryRun: true },
+      node: { dryRun: true },
+    },
+  ])

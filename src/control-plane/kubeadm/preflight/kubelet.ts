@@ -68,6 +68,11 @@ function cgroupProblems(node: UpgradedKubelet): Problem[] {
 
 /** Flags that make kubelet exit, by the version that removed them. Sources: `--help` and the Kubernetes changelog. */
 const removedFlags: Record<string, RegExp> = {
+  '1.26.0':
+    /^(add-dir-header|(also)?logtostderr|log-(backtrace-at|dir|file|file-max-size)|one-output|skip-(log-)?headers|stderrthreshold)$/,
+  '1.27.0': /^(container-runtime|master-service-namespace|experimental-kernel-memcg-notification)$/,
+  '1.29.0': /^(azure-container-registry-config|iptables-(drop|masquerade)-bit)$/,
+  '1.31.0': /^keep-terminated-pod-volumes$/,
   '1.34.0': /^(cloud-config|register-schedulable)$/,
   '1.35.0': /^pod-infra-container-image$/,
   '1.37.0':

@@ -10,6 +10,7 @@ import { apiserverFolder, renderApiserverFiles } from '../../../kube/config/apis
 import { hardened } from '../../../kube/config/kubeadm-config.ts'
 import { reservedResources } from '../../../kube/config/machine-limits.ts'
 import type { ClusterConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
+import { configFile } from '../../../kube/kubeadm/formats.ts'
 import { nodePath } from '../../../kube/kubeadm/nodes.ts'
 import { apiPortIn, versionIn } from '../../../kube/kubeadm/static-pod.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
@@ -161,8 +162,7 @@ export async function bootstrapCluster(context: StepContext, names: readonly str
       conntrack: { maxPerCore: 0, min: 0 },
     },
   ]
-  const text = documents.map((document) => JSON.stringify(document)).join('\n---\n')
-  await host.writeFile(kubeadmFile, text)
+  await host.writeFile(kubeadmFile, configFile(documents))
   await host.run(['sh', '-c', bootstrapScript])
   await (former
     ? placeFormerMaster(context, host, address, former)
@@ -276,7 +276,7 @@ async function joinHost(
     discovery: { file: { kubeConfigPath: discoveryFile }, tlsBootstrapToken: token },
     nodeRegistration: await registration(host, name, own),
   }
-  await host.writeFile(joinFile, JSON.stringify(configuration))
+  await host.writeFile(joinFile, configFile([configuration]))
   try {
     const join = ['kubeadm', 'join', '--skip-phases=preflight', '--config', joinFile] as const
     await host.run(join, { env: withoutProxy, timeoutMs: kubeadmTimeoutMs })

@@ -22,6 +22,7 @@ import {
   installedFile,
   manifestPlaces,
   memberFile,
+  newerEtcdutl,
   powerFile,
   settingsFile,
   spareManifests,
@@ -127,14 +128,22 @@ async function notStarted(host: Host): Promise<never> {
   )
 }
 
-/** The first Kubernetes etcd 3.6 images have no binary that restores a snapshot (kubernetes/kubernetes#134251). */
-export async function provideEtcdutl({ etcdutl }: Pick<StepContext, 'etcdutl'>, host: Host): Promise<void> {
+/**
+ * The first Kubernetes etcd 3.6 images have no binary that restores a snapshot (kubernetes/kubernetes#134251).
+ * @param recovers a recovery also bumps the revision, which etcd's tools learned in 3.5.10
+ */
+export async function provideEtcdutl(
+  { etcdutl }: Pick<StepContext, 'etcdutl'>,
+  host: Host,
+  recovers = false,
+): Promise<void> {
   const [etcd = ''] = (
     await readFiles(host, [...manifestPlaces('etcd'), `${spareManifests}/etcd.yaml`])
   ).values()
   const image = imageIn({ etcd }, 'etcd')
-  if (!/:3\.6\.[0-4]-\d/.test(image)) return
-  const path = `${etcdToolsFolder}/etcdutl`
+  const cannotBump = recovers && /:v?3\.5\.\d\b/.test(image)
+  if (!cannotBump && !/:3\.6\.[0-4]-\d/.test(image)) return
+  const path = `${etcdToolsFolder}/${cannotBump ? newerEtcdutl : 'etcdutl'}`
   await host
     .run(['test', '-x', path])
     .catch(async () => host.upload(await etcdutl(host), path, { mode: 0o755 }))

@@ -26,6 +26,7 @@ import { hasOwnBinaries, type Installation, ownFolder, readInstallation } from '
 import type { ObservedCluster } from '../observe/observe.ts'
 import { outdatedPackages, withEtcdImage } from '../plan/upgrade.ts'
 import { phasesToSkip, readAddons } from '../preflight/addon-drift.ts'
+import { hasUpgradePhases, tolerated } from '../preflight/kubeadm.ts'
 import { drain, uncordonHosts } from './drain.ts'
 import { writeConfiguration } from './endpoint.ts'
 import { installAddons } from './install-addons.ts'
@@ -75,16 +76,18 @@ async function upgradeNode(
   if (isFirst && configuration !== observed.configuration)
     await writeConfiguration(await context.api(), configuration)
   const verb = isFirst ? ['apply', `v${version}`, '--yes'] : ['node']
-  // The plan has run the preflight.
   const kept = (await readInstalled(await context.api())).map(({ name }) => name)
-  const skipped = ['preflight', ...phasesToSkip(addons, kept)]
+  // The plan has run the preflight, if kubeadm can run it alone. Its test Job needs a node for pods, and a pod network.
+  const phases = hasUpgradePhases(version)
+    ? `--skip-phases=${['preflight', ...phasesToSkip(addons, kept)]}`
+    : `--ignore-preflight-errors=${[...tolerated, 'CreateJob']}`
   const { pods = {}, servers = {} } = observed.facts.get(node.name) ?? {}
   const direct = [
     observed.endpoint.name,
     ...Object.values(servers).map(hostIn),
     ...observed.nodes.filter(isMaster).map(({ address }) => address),
   ]
-  await host.run(['kubeadm', 'upgrade', ...verb, `--skip-phases=${skipped}`, `--patches=${patchesFolder}`], {
+  await host.run(['kubeadm', 'upgrade', ...verb, phases, `--patches=${patchesFolder}`], {
     env: keepingProxy(pods['kube-scheduler'], direct),
     timeoutMs: upgradeTimeoutMs,
   })

@@ -130,8 +130,9 @@ export async function prepareData({ flags }: { flags: readonly string[] }): Prom
   await refuseUnmounted()
   await rm(`${folder}/next`, { recursive: true, force: true })
   makeFolder(folder)
+  const canBump = (await command('etcdutl', ['snapshot', 'restore', '--help'])).includes('--bump-revision')
   await command(
-    'etcdutl',
+    canBump ? 'etcdutl' : paths.newerEtcdutl,
     ['snapshot', 'restore', paths.recoverySnapshot, `--data-dir=${folder}/next`, ...flags],
     { timeoutMs },
   )

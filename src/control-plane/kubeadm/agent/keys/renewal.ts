@@ -10,6 +10,7 @@ import {
   type Validity,
   whyNotRenewable,
 } from '../../../../core/repair/renewal.ts'
+import { formatFor } from '../../../../kube/kubeadm/formats.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { apiPortIn, flagIn, versionIn } from '../../../../kube/kubeadm/static-pod.ts'
 import { compareVersions } from '../../../../spec/kubernetes-version.ts'
@@ -70,7 +71,7 @@ function ownVersion(): string {
   return version
 }
 
-/** Has kubeadm issue a certificate with a new key and the original lifetime, but at least a year. */
+/** Has kubeadm issue a certificate with a new key and the original lifetime, but at least a year. Before 1.31, always a year. */
 async function draft(one: MasterCertificate): Promise<void> {
   for (const file of [...filesOf(one), one.authority, keyOf(one.authority)])
     await writeDurably(inDraft(file), textOf(inKubernetes(file)) ?? '')
@@ -78,7 +79,7 @@ async function draft(one: MasterCertificate): Promise<void> {
   const address = flagIn(pods, 'kube-apiserver', 'advertise-address') ?? ''
   // kubeadm's default configuration covers the etcd certificates. SANs come from the old certificate.
   const configuration = {
-    apiVersion: 'kubeadm.k8s.io/v1beta4',
+    apiVersion: formatFor(ownVersion()),
     kind: 'ClusterConfiguration',
     kubernetesVersion: `v${ownVersion()}`,
     certificateValidityPeriod: `${Math.floor(Math.max(365 * dayMs, toMs - fromMs) / hourMs)}h`,
