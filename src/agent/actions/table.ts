@@ -208,6 +208,13 @@ export const maintenanceActions = {
     limit: 'None',
     undo: 'They follow the cluster',
   },
+  'keep-images': {
+    does: "pull and pin a spare's images",
+    only: 'hosts',
+    trigger: 'The spare lacks an image of its manifests or of kube-vip, or the kubelet could delete one',
+    limit: 'Every 30 seconds',
+    undo: 'The pins are removed when it no longer needs them',
+  },
   'prune-backups': {
     does: 'delete old backups and test pods',
     trigger: 'They have [expired](backups.md), or the disk is full',

@@ -213,6 +213,7 @@ const ofOneMaster: [string, (host) => unknown, string[], string[]?][] = [
     'a new host name, under which the kubelet starts etcd again',
     (host) => {
       host.hostname = host.kubelet.nodeName = 'renamed'
+      host.kubelet.errors.push('"renamed" is forbidden: User "system:node:host-a" cannot get resource')
       pod(host, 'etcd').crash = 'listen tcp 10.0.0.1:2380: bind: address already in use'
     },
     ['hostname-changed a'],

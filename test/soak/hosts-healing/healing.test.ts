@@ -60,6 +60,29 @@ test('a new cluster has its spare ready, and nothing is left to do', async () =>
   expect(await sh(spare, 'ls /etc/kubernetes/manifests; pgrep -x etcd || :')).toBe('')
 })
 
+test('a spare without crictl misses an image that was removed, pulls it again, and pins it', async () => {
+  const image = `registry.k8s.io/kube-scheduler:v${kubernetes.defaultVersion}`
+  const ctr = 'ctr --namespace=k8s.io images'
+  await spare.host.upload(join(import.meta.dirname, '../conformance/registry-server.ts'), '/root/registry.ts')
+  await sh(
+    spare,
+    `! command -v crictl; mkdir -p /root/registry /etc/containerd/certs.d/registry.k8s.io; cd /root/registry
+    echo 'server = "http://127.0.0.1:5000"' >/etc/containerd/certs.d/registry.k8s.io/hosts.toml
+    ${ctr} export image.tar ${image}; tar -xf image.tar --transform='s,blobs/sha256/,sha256:,'
+    printf '{"%s": "%s"}' ${image.split('/')[1]} $(grep -oE 'sha256:[0-9a-f]+' index.json | head -n 1) >tags.json
+    ${ctr} remove ${image}`,
+  )
+  await validated(/host-d: this spare cannot replace a master: it is missing image \S+kube-scheduler.*5000/)
+
+  await sh(
+    spare,
+    'systemd-run --unit=registry /opt/holdfast/node /root/registry.ts /root/registry http://127.0.0.1:5000',
+  )
+
+  await validated(/Self-healing is ready +yes +spare: host-d/)
+  expect(await sh(spare, `systemctl stop registry; ${ctr} list name==${image}`)).toContain('pinned=pinned')
+})
+
 test('a master that only the leader cannot reach stays, and another one leads', async () => {
   const [leader, cut] = await leaderFirst(masters)
   const before = await votersOf(leader)

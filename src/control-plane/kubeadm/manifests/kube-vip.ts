@@ -38,10 +38,10 @@ export function kubeVipFor({ nodes, facts }: Observed, next: HostNode): KubeVipC
     for (const [file, manifest] of runningKubeVip(source)) {
       const pod = translate(manifest, { ...source, ...model }, { ...own, ...next })
       const [path, text] = [`${standbyFolder}/${basename(file)}`, stringifyKubernetesYaml(pod)]
+      copies.images.push(...containersOf(pod).flatMap(({ image }) => image ?? []))
       if (own.kubeVip[path] === text) continue
       const base64 = Buffer.from(text).toString('base64')
       copies.files.push({ path: inKubernetes(path), mode: 0o600, uid: 0, gid: 0, base64 })
-      copies.images.push(...containersOf(pod).flatMap(({ image }) => image ?? []))
     }
     return copies
   } catch (error) {

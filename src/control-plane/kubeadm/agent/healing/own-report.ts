@@ -14,7 +14,9 @@ import { forcesNewCluster } from '../../manifests/etcd-guard.ts'
 import { fingerprintsOf } from '../../manifests/fingerprint.ts'
 import { readMemory, whyDiskUnmounted } from '../master/data-disk.ts'
 import { shortfallMb } from '../master/etcd.ts'
-import { provideImages, runtimeResponds } from '../master/kubeadm.ts'
+import { pinImages, provideImage } from '../master/images.ts'
+import { runtimeResponds } from '../master/kubeadm.ts'
+import { standbyImages } from '../master/other-pods.ts'
 import { ownPause, whyDataLost } from '../master/own-state.ts'
 import { ownManifests, readSpareManifests } from '../master/static-pods.ts'
 import { kubeletProblem } from '../node/kubelet-restarts.ts'
@@ -48,8 +50,28 @@ async function whySpareUnready(manifests: Manifests): Promise<string | undefined
   const problem = await kubeletProblem()
   if (problem) return `its kubelet is unhealthy: ${problem}`
   if (!(await runtimeResponds())) return 'its container runtime is not responding'
-  const [image] = (await provideImages(imagesIn(manifests))) ?? []
-  return image && `it is missing image ${image}`
+  const [needed, others] = [imagesIn(manifests), standbyImages()]
+  try {
+    for (const image of needed) await provideImage(image)
+  } catch (error) {
+    return messageOf(error)
+  }
+  // A master without kube-vip is better than none, so this neither holds up nor prevents a failover.
+  void keepImages(needed, others)
+  return undefined
+}
+
+let keeping: Promise<unknown> | undefined
+
+/** Runs once at a time, because a pull can take minutes. */
+function keepImages(present: readonly string[], others: readonly string[]): Promise<unknown> {
+  keeping ??= Promise.allSettled(others.map(provideImage))
+    .then(() => pinImages([...present, ...others]))
+    .catch(() => {})
+    .finally(() => {
+      keeping = undefined
+    })
+  return keeping
 }
 
 /** Returns the last inspection and refreshes it in the background, because an image pull can take minutes. */

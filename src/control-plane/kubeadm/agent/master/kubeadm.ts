@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
 import { connect } from 'node:net'
-import { command, ctr } from '../../../../agent/command.ts'
+import { command } from '../../../../agent/command.ts'
 import { readIfThere, writeDurably } from '../../../../agent/files.ts'
 import { succeeds } from '../../../../base/errors.ts'
 import {
@@ -51,46 +51,6 @@ export async function kubeadm(
   return command('kubeadm', [...args, `--config=${file}`, ...(root ? [`--rootfs=${root}`] : [])], {
     timeoutMs,
   }).finally(() => rm(root + file, { force: true }))
-}
-
-const pullTimeoutMs = 15 * 60_000
-
-/**
- * Pre-pulls images.
- * @param images default: those in the kubeadm configuration. The sandbox image is left to the node's runtime.
- */
-export async function pullImages({
-  images,
-  ...input
-}: KubeadmInput & { images?: readonly string[] }): Promise<void> {
-  const listed = images ?? (await kubeadm(['config', 'images', 'list'], input)).split('\n')
-  const wanted = listed.filter((image) => image !== '' && !image.includes('/pause:'))
-  const missing = await provideImages(wanted)
-  if (missing?.length === 0) return
-  await kubeadm(['config', 'images', 'pull'], input).catch((error: unknown) => {
-    // A host that cannot list its images may have them all.
-    if (missing !== undefined) throw error
-  })
-}
-
-/** Pulls these images if the host has crictl. @returns the missing ones, or undefined if images cannot be listed */
-export async function provideImages(wanted: readonly string[]): Promise<string[] | undefined> {
-  const socket = await criSocket()
-  const crictl = (...args: string[]): Promise<string> =>
-    command('crictl', [...(socket ? [`--runtime-endpoint=${socket}`] : []), ...args], {
-      timeoutMs: pullTimeoutMs,
-    })
-  if (await crictl('version').catch(() => undefined)) {
-    for (const image of wanted) await crictl('inspecti', '--quiet', image).catch(() => crictl('pull', image))
-    return []
-  }
-  const present = await ctr('images', 'list', '--quiet').catch(() => undefined)
-  // containerd lists `busybox` as docker.io/library/busybox:latest.
-  const isPresent = (image: string): boolean =>
-    (present ?? '')
-      .split('\n')
-      .some((one) => [image, `${image}:latest`].some((name) => `/${one}`.endsWith(`/${name}`)))
-  return present === undefined ? undefined : wanted.filter((image) => !isPresent(image))
 }
 
 /** Renders kubeadm's manifests for an add-on as YAML. Changes nothing. */

@@ -16,6 +16,7 @@ import { copiedFiles, placeFiles } from '../files.ts'
 import { keepCrossSigned } from '../keys/key-history.ts'
 import { useLocalApiserver } from '../node/endpoint.ts'
 import { forgetCluster, refuseUnmounted } from './data-disk.ts'
+import { pinImages } from './images.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
 import { standbyKubeVip, startKubeVip, stopKubeVip } from './other-pods.ts'
 import { endPod, manifestPath, moveIfThere, ownManifests, writeManifest } from './static-pods.ts'
@@ -104,7 +105,9 @@ export async function startPods({ manifests }: { manifests: Manifests }): Promis
   }
   // The controllers start last.
   if (existsSync(manifestPath('kube-scheduler'))) await startKubeVip()
-  if (manifests['kube-scheduler']) await useLocalApiserver(ownManifests())
+  if (!manifests['kube-scheduler']) return
+  await useLocalApiserver(ownManifests())
+  await pinImages([]).catch(() => {})
 }
 
 /** Stops everything but etcd, which has to leave its cluster first. */
@@ -145,5 +148,6 @@ export async function forgetMaster({ keepsData }: { keepsData: boolean }): Promi
   ])
     await rm(path, { recursive: true, force: true })
   for (const file of masterFiles) await moveIfThere(workersOwn(file), file)
+  await pinImages([]).catch(() => {})
   await command('systemctl', ['daemon-reload'])
 }

@@ -5,6 +5,7 @@ import { command } from '../../../../agent/command.ts'
 import { until } from '../../../../base/until.ts'
 import { masterManifests } from '../../../../core/plan/host-node.ts'
 import { inKubernetes, isWithin } from '../../../../kube/kubeadm/paths.ts'
+import { containersOf, parsePod } from '../../../../kube/kubeadm/static-pod.ts'
 import { kubeVipImage, standbyFolder } from '../../host/kube-vip.ts'
 import { manifestsFolder } from '../../host/paths.ts'
 import { masterFiles } from '../../manifests/needed-files.ts'
@@ -39,6 +40,11 @@ export const standbyKubeVip = (): string =>
   manifestNames(standby)
     .map((name) => textOf(`${standby}/${name}`))
     .join('\n')
+
+export const standbyImages = (): string[] =>
+  manifestNames(standby).flatMap((name) =>
+    containersOf(parsePod(textOf(`${standby}/${name}`) ?? '')).flatMap(({ image }) => image ?? []),
+  )
 
 /** Lets another master take the VIP at once. kube-vip can only release its lease while the local apiserver runs. */
 export const releaseVip = (): Promise<void> =>
