@@ -1,51 +1,11 @@
-import { once } from 'node:events'
-import { connect, type IncomingHttpHeaders } from 'node:http2'
 import { createConnection } from 'node:net'
-import { unescape as unescaped } from 'node:querystring'
+import { messageOf } from '../base/errors.ts'
+import { grpcCall } from '../base/system/grpc.ts'
 import { bytesField, type Message, parseMessage } from './etcd/protobuf.ts'
 
-/** The image service of a container runtime, over gRPC. Source: k8s.io/cri-api, pkg/apis/runtime/v1/api.proto. */
+/** The image service of a container runtime. Source: k8s.io/cri-api, pkg/apis/runtime/v1/api.proto. */
 
-const unimplemented = '12'
-/** A gRPC message begins with a compression flag and its length. */
-const prefixBytes = 5
-
-/** @returns undefined if the runtime lacks the method */
-async function call(
-  socket: string,
-  method: string,
-  request: Buffer,
-  timeoutMs: number,
-): Promise<Message | undefined> {
-  const session = connect('http://localhost', { createConnection: () => createConnection(socket) })
-  // The stream reports the same error.
-  session.on('error', () => {})
-  try {
-    const stream = session.request({
-      ':method': 'POST',
-      ':path': method,
-      'content-type': 'application/grpc',
-      te: 'trailers',
-    })
-    const [headers, chunks]: [IncomingHttpHeaders, Buffer[]] = [{}, []]
-    for (const event of ['response', 'trailers']) stream.on(event, (more) => Object.assign(headers, more))
-    stream.on('data', (chunk: Buffer) => chunks.push(chunk))
-    const prefix = Buffer.alloc(prefixBytes)
-    prefix.writeUInt32BE(request.length, 1)
-    stream.end(Buffer.concat([prefix, request]))
-    await once(stream, 'close', { signal: AbortSignal.timeout(timeoutMs) }).catch((error: Error) => {
-      throw new Error(
-        `${socket} ${error.name === 'AbortError' ? 'did not respond in time' : `failed: ${error.message}`}`,
-      )
-    })
-    const { 'grpc-status': status, 'grpc-message': text = `${socket} closed the connection` } = headers
-    if (status === unimplemented) return undefined
-    if (status !== '0') throw new Error(unescaped(String(text)))
-    return parseMessage(Buffer.concat(chunks).subarray(prefixBytes))
-  } finally {
-    session.destroy()
-  }
-}
+const unimplemented = 12
 
 /** containerd before 1.6 has only v1alpha2, with the same messages. */
 async function callImages(
@@ -56,8 +16,17 @@ async function callImages(
 ): Promise<Message> {
   const request = bytesField(1, bytesField(1, Buffer.from(image)))
   for (const version of ['v1', 'v1alpha2']) {
-    const response = await call(socket, `/runtime.${version}.ImageService/${method}`, request, timeoutMs)
-    if (response) return response
+    const path = `/runtime.${version}.ImageService/${method}`
+    const { status, message, body } = await grpcCall(
+      createConnection(socket),
+      path,
+      request,
+      timeoutMs,
+    ).catch((cause: unknown) => Promise.reject(new Error(`${socket}: ${messageOf(cause)}`, { cause })))
+    if (status === unimplemented) continue
+    const response = status === 0 && parseMessage(body)
+    if (!response) throw new Error(message || `${socket} sent an invalid response`)
+    return response
   }
   throw new Error(`${socket} does not serve the CRI`)
 }

@@ -1,4 +1,5 @@
 import { type EtcdConnection, type Gateway, openGateway } from './gateway.ts'
+import { hashKv, type KvHash } from './hash.ts'
 import { type EtcdId, idFromWire, idToWire } from './ids.ts'
 import { type KeyValues, keyValues, wholeDatabaseMs } from './key-values.ts'
 
@@ -36,8 +37,6 @@ export interface EtcdAlarm {
   memberId: EtcdId
   type: 'NONE' | 'NOSPACE' | 'CORRUPT'
 }
-
-export type KvHash = Record<'hash' | 'hashRevision' | 'compactRevision', number>
 
 export interface EtcdClient extends KeyValues {
   /** With `linearizable: false`, the member responds from local state, which works without quorum. */
@@ -181,20 +180,7 @@ function maintenance(gateway: Gateway) {
         alarm: alarm.type,
       })
     },
-    async hashKv(revision = 0, timeoutMs = wholeDatabaseMs) {
-      const answer = await gateway.call<{
-        header?: { revision?: string }
-        hash?: number
-        hash_revision?: string
-        compact_revision?: string
-      }>('/v3/maintenance/hashkv', { revision: String(revision) }, timeoutMs)
-      return {
-        hash: answer.hash ?? 0,
-        // etcd 3.5 does not return the revision that it hashed.
-        hashRevision: Number(answer.hash_revision ?? (revision || answer.header?.revision) ?? 0),
-        compactRevision: Number(answer.compact_revision ?? 0),
-      }
-    },
+    hashKv: (revision = 0, timeoutMs = wholeDatabaseMs) => hashKv(gateway, revision, timeoutMs),
     async moveLeader(target: EtcdId) {
       await gateway.call('/v3/maintenance/transfer-leadership', { targetID: idToWire(target) })
     },

@@ -1,9 +1,12 @@
-import { Agent } from 'node:https'
+import { Agent, type RequestOptions } from 'node:https'
 import { isIP } from 'node:net'
+import type { Duplex } from 'node:stream'
 import type { SecureContext } from 'node:tls'
 import { messageOf } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
+import { grpcCall } from '../../base/system/grpc.ts'
 import { ConnectionError, readText, sendRequest } from '../../base/system/http.ts'
+import { within } from '../../base/time-limit.ts'
 import { EtcdError, etcdErrorKind } from './errors.ts'
 
 /** The trusted CA and the client certificate, as PEM. */
@@ -31,6 +34,9 @@ const connectTimeoutMs = 1_000
 /** A proxy may need several hops to reach the member. */
 const proxiedTimeoutMs = 10_000
 
+/** The gRPC code for a path that the gateway lacks. */
+export const unimplemented = 12
+
 export interface Gateway {
   /** @throws EtcdError */
   call<T>(path: string, body?: object, timeoutMs?: number): Promise<T>
@@ -39,6 +45,11 @@ export interface Gateway {
    * @throws EtcdError
    */
   text(path: string): Promise<string>
+  /**
+   * Calls the first endpoint over gRPC, for a method that its JSON gateway lacks.
+   * @throws EtcdError
+   */
+  rpc(method: string, request: Buffer, timeoutMs: number): Promise<Buffer>
   close(): void
 }
 
@@ -88,7 +99,10 @@ export function openGateway(connection: EtcdConnection): Gateway {
       if (last?.kind === 'unreachable' && last.endpoint === endpoint) continue
       try {
         const response = await open(endpoint, path, body, signal)
-        const answer = parse(await readText(response), endpoint)
+        const said = await readText(response)
+        if (response.statusCode === 404 && !said.startsWith('{'))
+          throw new EtcdError('other', unimplemented, endpoint, `${path} was not found`)
+        const answer = parse(said, endpoint)
         if (response.statusCode !== 200) throw failure(answer, endpoint, response.statusCode)
         return answer as T
       } catch (error) {
@@ -124,7 +138,29 @@ export function openGateway(connection: EtcdConnection): Gateway {
     }
   }
 
-  return { call, text, close: () => agent.destroy() }
+  async function rpc(method: string, request: Buffer, timeoutMs: number): Promise<Buffer> {
+    const [endpoint = ''] = connection.endpoints
+    const { hostname, port } = new URL(endpoint)
+    const name = hostname.replace(/^\[|\]$/g, '')
+    const target = { host: connection.lookup?.(name) ?? name, port, servername: isIP(name) ? '' : name }
+    const connecting = new Promise<Duplex>((resolve, reject) => {
+      // With a proxy, the agent passes the socket to the callback.
+      const socket = agent.createConnection(
+        { ...agent.options, ...target, ALPNProtocols: ['h2'] } as RequestOptions,
+        (error, tunnel) => (error ? reject(error) : resolve(tunnel)),
+      )
+      if (!connection.proxy && socket) resolve(socket)
+    })
+    const { status, message, body } = await within(limitMs, connecting)
+      .then((socket) => grpcCall(socket, method, request, timeoutMs))
+      .catch((error: unknown) =>
+        Promise.reject(new EtcdError('unreachable', 14, endpoint, `${method}: ${messageOf(error)}`, error)),
+      )
+    if (status !== 0) throw new EtcdError(etcdErrorKind(message, status), status, endpoint, message)
+    return body
+  }
+
+  return { call, text, rpc, close: () => agent.destroy() }
 }
 
 const isRead = (path: string): boolean => /\/(list|range|status|hashkv)$/.test(path)

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { type HostNode, masterManifests, newNode } from '../../../src/core/plan/host-node.ts'
-import { planUpgrade, upgradeHostsProblems } from '../../../src/core/plan/upgrade-hosts.ts'
+import { planUpgrade, upgradeHostsProblems, upgradeRoute } from '../../../src/core/plan/upgrade-hosts.ts'
 
 const worker = (name: string, versions: string[], more: Partial<HostNode> = {}): HostNode => ({
   ...newNode({ name, address: '10.0.0.1' }),
@@ -14,6 +14,18 @@ const named = (nodes: HostNode[], version: string, wanted: string) =>
   planUpgrade({ nodes, version }, wanted).map(({ nodes }) => nodes.join())
 const codes = (nodes: HostNode[], version: string, wanted: string) =>
   upgradeHostsProblems({ nodes, version }, wanted).map(({ path }) => path)
+
+test.each([
+  ['1.29.4', ['1.29.4', '1.29.4'], '1.32.3', ['1.30', '1.31', '1.32.3']],
+  ['1.30.3', ['1.30.3', '1.29.4'], '1.31.4', ['1.30', '1.31.4']],
+  ['1.30.3', ['1.30.3', '1.30.3'], '1.31.4', ['1.31.4']],
+  ['1.30.3', ['1.30.3'], '1.29.4', ['1.29.4']],
+  ['1.30.3', ['1.30.3'], 'latest', ['latest']],
+])('from %s, with masters at %j, the route to %s is %j', (version, masters, wanted, route) => {
+  const nodes = [...masters.map((one, at) => master(`m${at}`, [one])), worker('d', ['1.28.0'])]
+
+  expect(upgradeRoute({ nodes, version }, wanted)).toEqual(route)
+})
 
 test('masters are upgraded first, one at a time, while the others vote', () => {
   const nodes = [
