@@ -1,7 +1,7 @@
-import { error, type Problem } from '../base/errors.ts'
+import { error, type Problem, warning } from '../base/errors.ts'
 import { mastersAmong, poolAmong } from './host-roles.ts'
 import { defaultRepairAfter, durationMs, shortestRepairMs } from './repair.ts'
-import type { ClusterSpec } from './types.ts'
+import type { ClusterSpec, HostSpec } from './types.ts'
 
 export const defaultBootTime = '10m'
 /** Every load balancer lists the masters and the spares, and has this many slots. */
@@ -61,3 +61,22 @@ export function healingProblems({ repair = {}, hosts = [] }: ClusterSpec['spec']
     )
   return problems
 }
+
+/** Zones are compared exactly, so each spelling would count as a zone of its own. Pure. */
+export const zoneProblems = (hosts: readonly Pick<HostSpec, 'zone'>[]): Problem[] =>
+  hosts.flatMap(({ zone }, at) => {
+    if (zone === undefined) return []
+    const path = `cluster.spec.hosts[${at}].zone`
+    if (zone.trim() === '')
+      return error(path, 'the zone is empty', "Name one, or remove the field to use the Node's label.")
+    if (zone !== zone.trim())
+      return error(path, `"${zone}" begins or ends with a space`, `Use "${zone.trim()}".`)
+    const first = hosts.find((host) => host.zone?.toLowerCase() === zone.toLowerCase())?.zone
+    return first === zone
+      ? []
+      : warning(
+          path,
+          `${zone} and ${first} count as different zones`,
+          'If they are one, spell them the same way.',
+        )
+  })

@@ -3,7 +3,7 @@ import { error, type Problem } from '../../base/errors.ts'
 import { BALANCER_KINDS, balancerProblems } from '../../spec/balancer.ts'
 import type { CloudDefinition } from '../../spec/cloud-definition.ts'
 import { etcdDefaults } from '../../spec/etcd-defaults.ts'
-import { defaultBootTime, healingProblems } from '../../spec/healing.ts'
+import { defaultBootTime, healingProblems, zoneProblems } from '../../spec/healing.ts'
 import { declaredPowerProblems } from '../../spec/power.ts'
 import { defaultRepairAfter } from '../../spec/repair.ts'
 import { count, duration, text } from '../../spec/schema-fields.ts'
@@ -107,6 +107,7 @@ export const hosts: CloudDefinition<typeof fields> = {
     ...coreAddonProblems(spec),
     ...balancerProblems(spec),
     ...healingProblems(spec),
+    ...zoneProblems(spec.hosts ?? []),
     ...declaredPowerProblems(spec.hosts ?? []),
   ],
   misplacedFields: ({ cluster: { spec } }) =>

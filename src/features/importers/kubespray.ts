@@ -153,6 +153,10 @@ const defaults: Record<string, RegExp> = {
   ansible_connection: /^ssh$/,
 }
 
+/** How the names in Kubespray's role defaults begin. Dropping such a setting would change the cluster. */
+const kubesprayVariable =
+  /^(kube|etcd|container|docker|cri|calico|cilium|flannel|cni|node|dns|coredns|upstream|resolvconf|loadbalancer|apiserver|cluster|cloud|external|supplementary|system|enable|auto|ipv[46]|ip6|https?_proxy|(additional_)?no_proxy|audit|ingress|metallb|registry)|_enabled$/
+
 /** Values are never shown, because some are passwords. */
 function variableProblems(host: InventoryHost, known: readonly string[]): Found[] {
   const isAddress = (key: string): boolean => ['ip', 'access_ip'].includes(key)
@@ -165,10 +169,12 @@ function variableProblems(host: InventoryHost, known: readonly string[]): Found[
       return dropped(
         'Holdfast logs in with a key and ~/.ssh/config. If sudo needs a password, enter it when asked or set HOLDFAST_SUDO_PASSWORD.',
       )
+    if (!kubesprayVariable.test(key))
+      return dropped('Holdfast does not know it, and takes it for one of your own.')
     return error(
       key,
       `${key} cannot be translated`,
-      `Settings must be the same for all hosts, without templates. To drop it, add --ignore ${key}.`,
+      `Holdfast does not know it, or only as a plain value that all hosts share. To drop it, add --ignore ${key}.`,
     )
   }
   return [...host.variables]
