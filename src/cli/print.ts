@@ -42,7 +42,19 @@ export function printChecks<Result extends { ok: boolean; checks: readonly Check
   const { green, red, yellow } = cli.colours
   const status = ({ ok, note }: CheckResult): string =>
     note === 'soon' ? 'soon' : note === 'warning' ? 'WARN' : ok ? 'yes' : 'NO'
-  const rows = result.checks.map((check) => [check.title, status(check), check.reason])
+  // Checks that fail for the same reason share a row.
+  const rows = [...Map.groupBy(result.checks, (check) => (check.ok ? check : check.reason)).values()].flatMap(
+    ([check, ...same]) =>
+      check
+        ? [
+            [
+              `${check.title}${same.length > 0 ? `, and ${same.length} more` : ''}`,
+              status(check),
+              check.reason,
+            ],
+          ]
+        : [],
+  )
   // Add colours after padding, because escape sequences have no width.
   const table = renderTable(['check', 'ok', 'reason'], rows)
     .replace(/ {2}yes {2}/g, green('  yes  '))

@@ -10,11 +10,10 @@ const pollIntervalMs = 2_000
 /**
  * Sleeps, but only briefly while the apiserver certificate is invalid, as after a clock jump, a long suspend or a
  * restore of old files. Load balancers do not verify it, so clients fail until it is renewed.
+ * @param isUrgent another reason to wake up
  */
-export async function sleepUnlessInvalid(
-  timeoutMs: number,
-  file = join(folders.pki, 'apiserver.crt'),
-): Promise<void> {
+export async function sleepUnlessInvalid(timeoutMs: number, isUrgent = (): boolean => false): Promise<void> {
+  const file = join(folders.pki, 'apiserver.crt')
   let known: { pem: string; info?: CertificateInfo } = { pem: '' }
   const isInvalid = async (): Promise<boolean> => {
     const pem = (await readIfThere(file)) ?? ''
@@ -22,5 +21,5 @@ export async function sleepUnlessInvalid(
     return !!known.info && (new Date() < known.info.notBefore || new Date() > known.info.notAfter)
   }
   await sleep(pollIntervalMs)
-  await until(() => isInvalid().catch(() => false), { timeoutMs, everyMs: pollIntervalMs })
+  await until(() => isUrgent() || isInvalid().catch(() => false), { timeoutMs, everyMs: pollIntervalMs })
 }

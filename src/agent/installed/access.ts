@@ -63,6 +63,16 @@ export const kubeadmTokens: Subject = group('system:bootstrappers:kubeadm:defaul
 
 /** The group of the CLI and of admin.conf, which the masters' agents use. */
 export const adminGroup: Subject = group('kubeadm:cluster-admins')
+/** As Kubernetes creates it, but only when an apiserver starts. */
+export const clusterAdmin: Manifest = {
+  apiVersion,
+  kind: 'ClusterRole',
+  metadata: { name: 'cluster-admin', labels: { 'kubernetes.io/bootstrapping': 'rbac-defaults' } },
+  rules: [
+    { apiGroups: ['*'], resources: ['*'], verbs: ['*'] },
+    { nonResourceURLs: ['*'], verbs: ['*'] },
+  ],
+}
 export const administrators: Manifest = bind('kubeadm:cluster-admins', 'cluster-admin', adminGroup)
 
 /** The permissions that `kubeadm join` and the kubelet need with a join token. */

@@ -31,7 +31,7 @@ import { watchManifestCopies } from '../static-pod.ts'
 import { isMissing, isStopped } from '../stopped.ts'
 import { tick } from '../tick.ts'
 import { writeAuthorities } from './certificates/authorities.ts'
-import { restartKubeletIfUncertified } from './certificates/renew-kubelet.ts'
+import { hasLostKubeletCertificate, restartKubeletIfUncertified } from './certificates/renew-kubelet.ts'
 import { agentLock, waitForTurn } from './duties/agent-lock.ts'
 import { dropSuperAdmin, readMarker } from './duties/cluster-phases.ts'
 import { runDuties } from './duties/duties.ts'
@@ -218,7 +218,7 @@ async function keepCertificates(context: AgentContext, etcdPki: EtcdPki): Promis
     list: async () => [...(await datedFiles('/etc/kubernetes')), ...(await etcdPki.list())],
     renew: () => etcdPki.renew().then(() => renew(Date.now())),
   })
-  return repeat(context, part, () => sleepUnlessInvalid(certificatesEveryMs), keep)
+  return repeat(context, part, () => sleepUnlessInvalid(certificatesEveryMs, hasLostKubeletCertificate), keep)
 }
 
 /**

@@ -1,18 +1,20 @@
 import { mapLimit } from '../../base/pool.ts'
 import { until } from '../../base/until.ts'
+import { andList, counted } from '../../spec/nearest.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { endpointSlicesPath } from '../api/admission.ts'
-import type { EndpointSlice, NetworkPolicy } from '../api/objects.ts'
+import type { KubeApi } from '../api/api.ts'
+import type { EndpointSlice, NetworkPolicy, Service } from '../api/objects.ts'
 import { evaluateLog, whyNoDns, whyNoService } from './causes.ts'
-import { type Finding, ofNodes, pass, refusal, warning } from './findings.ts'
+import { type Finding, failure, ofNodes, pass, refusal, warning } from './findings.ts'
 import { pathOf, policiesOf } from './namespaces.ts'
 import { smokeTestPolicy, smokeTestPort, targetsAnnotation } from './objects.ts'
 import { maxConcurrentRequests, type PodStart, pollMs, type SmokeTestContext } from './pods.ts'
 
 const steps = ['dns', 'service', 'network'] as const
 type Step = (typeof steps)[number]
-export type Connections = Record<Step, Finding>
+export type Connections = Record<Step, Finding> & { api?: Finding }
 
 interface Client {
   node: string
@@ -30,6 +32,8 @@ interface Targets {
   networking: Networking
   /** The Service's address, or why there is none. */
   service: string | Finding
+  /** See `apiAddresses`. */
+  apis: readonly string[]
   timeoutMs: number
 }
 
@@ -42,13 +46,53 @@ const policyAfterShare = 0.35
 const urlOf = (address: string): string =>
   `http://${address.includes(':') ? `[${address}]` : address}:${smokeTestPort}/payload`
 
+/**
+ * The `kubernetes` Service and each of its endpoints, as `ADDRESS:PORT`. One broken endpoint fails only some of the
+ * connections to the Service, so each is tested itself.
+ */
+export async function apiAddresses(api: KubeApi): Promise<string[]> {
+  const name = { namespace: 'default', name: 'kubernetes' }
+  const [{ spec }, { items }] = await Promise.all([
+    api.get<Service>('/api/v1/namespaces/default/services/kubernetes'),
+    api.list<EndpointSlice>(endpointSlicesPath(name)),
+  ])
+  const endpoints = items.flatMap(({ endpoints = [], ports }) =>
+    (endpoints ?? []).flatMap(({ addresses }) =>
+      addresses.map((address) => `${address}:${ports?.[0]?.port}`),
+    ),
+  )
+  return [...endpoints, `${spec?.clusterIP}:${spec?.ports?.[0]?.port}`]
+}
+
+/** Names the first address that a pod cannot reach. The Service comes last, because it fails with its endpoints. */
+function judgeApi(clients: readonly Client[], apis: readonly string[], policy: Finding | undefined): Finding {
+  const found = clients.map(({ node, log, trouble }): [string, Finding] => {
+    const results = apis.map((api) => ({ api, ...evaluateLog(log, api) }))
+    const failed = results.filter(({ result }) => result === 'failed')
+    const [first] = failed
+    if (!first)
+      return [
+        node,
+        results.every(({ result }) => result === 'passed')
+          ? pass('passed')
+          : (trouble ?? warning('the pod has not reported a result')),
+      ]
+    const reason =
+      first.api === apis.at(-1)
+        ? `cannot reach the kubernetes Service at ${first.api}, although its endpoints work. Check kube-proxy`
+        : `cannot reach ${andList(failed.flatMap(({ api }) => (api === apis.at(-1) ? [] : api)))}, to which the kubernetes Service sends some of the pods' connections. Check the firewall and the --advertise-address of the apiserver there, or stop it if it is a former master`
+    return [node, policy ? warning(`${reason}; ${policy.reason}`) : failure(reason)]
+  })
+  return ofNodes(found, `through its Service, and at ${counted(apis.length - 1, 'apiserver')}`)
+}
+
 /** Has each pod resolve a name, call the Service and call the pod on the next node. */
 export async function testConnections(
   site: SmokeTestContext,
   servers: readonly PodStart[],
   targets: Targets,
 ): Promise<Connections> {
-  const { service, networking } = targets
+  const { service, networking, apis } = targets
   const namespace = site.namespace.metadata?.name ?? ''
   const clients = servers.map(({ node, pod }, index): Client => {
     const next = servers[(index + 1) % servers.length]
@@ -75,6 +119,7 @@ export async function testConnections(
   const list = async <T>(path: string): Promise<T[]> => (await site.api.list<T>(path)).items
   const slices = (of: { namespace: string; name: string }) => list<EndpointSlice>(endpointSlicesPath(of))
   return {
+    ...(apis.length > 0 && { api: judgeApi(clients, apis, policy) }),
     dns: await withCause(
       judge('dns', () => `cannot resolve ${fullName}`, from),
       async () =>
@@ -110,19 +155,23 @@ async function follow(
   { api, namespace, run, signal }: SmokeTestContext,
   clients: readonly Client[],
   common: string,
-  { networking, timeoutMs }: Targets,
+  { networking, apis, timeoutMs }: Targets,
 ): Promise<Finding | undefined> {
   const policies = policiesOf(namespace.metadata?.name ?? '')
   const beganMs = performance.now()
   const open = (): Client[] =>
-    clients.filter(({ log }) => steps.some((step) => evaluateLog(log, step).result !== 'passed'))
+    clients.filter(({ log }) =>
+      [...steps, ...apis].some((step) => evaluateLog(log, step).result !== 'passed'),
+    )
   let round = 0
   let policy: Promise<Finding | undefined> | undefined
 
   async function ask(client: Client): Promise<void> {
     const peer = urlOf(clients.length > 1 ? client.peer.address : '127.0.0.1')
     // kubelet refreshes the volume whenever the pod changes, so include the round to make every patch a change.
-    const change = { metadata: { annotations: { [targetsAnnotation]: `${common} ${peer} ${round}` } } }
+    const change = {
+      metadata: { annotations: { [targetsAnnotation]: `${common} ${peer} ${round} ${apis.join(' ')}` } },
+    }
     try {
       if (client.log === '' && round % 10 === 0) await api.patch(client.path, change)
     } catch (error) {
@@ -145,7 +194,10 @@ async function follow(
     // Other pod networks can also have cluster-wide rules, which a NetworkPolicy may override.
     if (!hasPolicies && !isPlugin(networking.kind)) return undefined
     try {
-      await api.create(policies, smokeTestPolicy(run))
+      await api.create(
+        policies,
+        smokeTestPolicy(run, [...new Set(apis.map((one) => Number(one.replace(/.*:/, ''))))]),
+      )
       return undefined
     } catch (error) {
       return hasPolicies ? refusal('a NetworkPolicy that allows it', error) : undefined

@@ -11,7 +11,7 @@ export const runLabel = 'holdfast.dev/trial-run'
 export const lifetimeSeconds = 120
 export const smokeTestPort = 8080
 export const busybox = '/bin/busybox'
-/** A pod annotation with a name to resolve and two URLs. It is set once all pods have IPs. */
+/** A pod annotation with a name to resolve, two URLs, a counter and the API's addresses. It is set once all pods have IPs. */
 export const targetsAnnotation = 'holdfast.dev/targets'
 /** Served by the pods. It spans several packets, to expose MTU problems. */
 const payload = { annotation: 'holdfast.dev/payload', text: 'x'.repeat(4096) }
@@ -23,7 +23,7 @@ const payload = { annotation: 'holdfast.dev/payload', text: 'x'.repeat(4096) }
 const script = `set -f; trap exit TERM; b=${busybox}
 $b httpd -p ${smokeTestPort} -h /trial || exit
 until [ -s /trial/targets ]; do $b sleep 0.1; done
-read -r name service peer rest </trial/targets
+read -r name service peer round apis </trial/targets
 try() {
   step=$1; times=$2; shift 2; left=$times
   while [ $left -gt 0 ]; do
@@ -35,6 +35,7 @@ try() {
 try dns 8 nslookup -type=a $name &
 try service 1 wget -qO /dev/null -Y off $service &
 try network 1 wget -qO /dev/null -Y off $peer &
+for api in $apis; do try $api 1 nc -w 1 \${api%:*} \${api##*:} </dev/null & done
 $b sleep ${lifetimeSeconds} & wait`
 
 export interface PodOptions {
@@ -127,8 +128,8 @@ export const smokeTestService = (run: string): object => ({
   spec: { selector: { [smokeTestLabel]: 'server', [runLabel]: run }, ports: [{ port: smokeTestPort }] },
 })
 
-/** Overrides a default-deny policy, so that test pods can reach each other and any DNS server. */
-export const smokeTestPolicy = (run: string): object => ({
+/** Overrides a default-deny policy, so that test pods can reach each other, any DNS server and the API. */
+export const smokeTestPolicy = (run: string, apiPorts: readonly number[]): object => ({
   metadata: { name: run, labels: { [runLabel]: run } },
   spec: {
     podSelector: {},
@@ -137,6 +138,7 @@ export const smokeTestPolicy = (run: string): object => ({
     egress: [
       { to: [{ podSelector: {} }] },
       { ports: ['UDP', 'TCP'].map((protocol) => ({ protocol, port: 53 })) },
+      ...apiPorts.map((port) => ({ ports: [{ port }] })),
     ],
   },
 })

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { isKubeReason, type KubeApi } from '../api/api.ts'
 import type { Namespace, Node, Service } from '../api/objects.ts'
-import { type Connections, type Networking, testConnections } from './connections.ts'
+import { apiAddresses, type Connections, type Networking, testConnections } from './connections.ts'
 import { type Finding, failure, ofNodes, pass, refusal, type SmokeTestStep, warning } from './findings.ts'
 import {
   createNamespace,
@@ -39,13 +39,15 @@ export interface SmokeTestOptions {
   leftOut?: ReadonlyMap<string, string>
   /** Lets nodes without BusyBox pull it. Not for periodic tests, because a hanging pull delays a node's other pulls. */
   mayPull?: boolean
+  /** Also connects to the API. Not for periodic tests: a master that is down says nothing about the tested node. */
+  testsApi?: boolean
   limits: SmokeTestTimeouts
   /** Cancels the smoke test. It still cleans up, but its findings are meaningless. */
   signal?: AbortSignal
 }
 
 export interface SmokeTestResult<Step extends SmokeTestStep = SmokeTestStep> {
-  findings: Record<Step, Finding>
+  findings: Record<Step, Finding> & Pick<Connections, 'api'>
   /** The nodes that were chosen. */
   nodes: string[]
   /** The chosen nodes that have no BusyBox image. */
@@ -66,7 +68,7 @@ const skipped = (why: string): Connections => {
   return { dns: finding, service: finding, network: finding }
 }
 
-export type PodStepsResult = SmokeTestResult<'pods' | keyof Connections>
+export type PodStepsResult = SmokeTestResult<'pods' | Exclude<keyof Connections, 'api'>>
 
 const withoutPods = (pods: Finding): PodStepsResult => ({
   findings: { pods, ...skipped('no pod has started') },
@@ -188,7 +190,7 @@ const withConditions = ({ node: { unwell }, finding: { result, reason } }: PodSt
 
 async function testPods(
   site: SmokeTestContext,
-  { networking, choose, leftOut, limits, mayPull }: SmokeTestOptions,
+  { networking, choose, leftOut, limits, mayPull, testsApi }: SmokeTestOptions,
 ) {
   const { api, namespace } = site
   const all = (await listNodes(api, mayPull)).map((node) => ({
@@ -196,7 +198,8 @@ async function testPods(
     leftOut: leftOut?.get(node.name) ?? node.leftOut,
   }))
   const nodes = choose(all.filter((node) => !node.leftOut))
-  const [service, starts] = await Promise.all([
+  const [apis, service, starts] = await Promise.all([
+    testsApi ? apiAddresses(api) : [],
     api.create<Service>(`${pathOf(namespace)}/services`, smokeTestService(site.run)).then(
       ({ spec }) => spec?.clusterIP ?? '',
       (error: unknown) => refusal('creating a Service', error),
@@ -211,7 +214,7 @@ async function testPods(
   const lacking = `no BusyBox image on ${withoutBusybox.join(', ')}`
   const connections =
     servers.length > 0
-      ? await testConnections(site, servers, { networking, service, timeoutMs: limits.connectMs })
+      ? await testConnections(site, servers, { networking, service, apis, timeoutMs: limits.connectMs })
       : skipped(withoutBusybox.length > 0 ? lacking : 'no pod has started')
   const inPart = (finding: Finding): Finding =>
     finding.result === 'passed' && withoutBusybox.length > 0
@@ -221,6 +224,7 @@ async function testPods(
     pods: evaluateStarts(all, starts),
     dns: inPart(connections.dns),
     service: inPart(connections.service),
+    ...(connections.api && { api: inPart(connections.api) }),
     network:
       servers.length === 1 && starts.length > 1
         ? warning('skipped: only one pod can serve')

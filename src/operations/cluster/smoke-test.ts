@@ -17,11 +17,12 @@ import { longTimeouts, runSmokeTest, shortTimeouts, testNodes } from '../../kube
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster, Operation } from '../operation.ts'
 
-const titles: Record<SmokeTestStep, string> = {
+const titles: Record<SmokeTestStep | 'api', string> = {
   pods: 'Pods are scheduled and start',
   dns: 'Pods resolve DNS names',
   service: 'Pods reach a Service',
   network: 'Pods reach pods on other nodes',
+  api: 'Pods reach the API',
   secrets: 'Secrets can be written and listed',
   namespace: 'A namespace can be deleted',
 }
@@ -29,7 +30,7 @@ const titles: Record<SmokeTestStep, string> = {
 const maxNodes = 12
 const apiLimits = { timeoutMs: 5_000, writeTimeoutMs: admissionTimeoutMs }
 
-const asCheck = (step: SmokeTestStep, { result, reason }: Finding): CheckResult => ({
+const asCheck = (step: keyof typeof titles, { result, reason }: Finding): CheckResult => ({
   name: `trial-${step}`,
   title: titles[step],
   ...{ passed, warning: warned, failed }[result](reason),
@@ -51,6 +52,7 @@ export async function smokeTestChecks(
       choose: (usable) => sample(usable, maxNodes, offset),
       leftOut: await knownToBeDown(context),
       limits: isPatient ? longTimeouts : shortTimeouts,
+      testsApi: true,
       signal: operation.stop,
     }
     const run = (mayPull = false) =>
@@ -66,7 +68,10 @@ export async function smokeTestChecks(
       undiscoveredIn(reason).join() === 'metrics.k8s.io'
     )
       findings.namespace = warning(reason)
-    return smokeTestSteps.map((step) => asCheck(step, findings[step]))
+    return [
+      ...smokeTestSteps.map((step) => asCheck(step, findings[step])),
+      ...(findings.api ? [asCheck('api', findings.api)] : []),
+    ]
   } catch (error) {
     return [asCheck('pods', failure(messageOf(error)))]
   }

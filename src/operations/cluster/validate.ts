@@ -1,4 +1,5 @@
 import type { CheckResult, ExtraChecks, Waiting } from '../../control-plane/checks/check.ts'
+import { withLockoutNamed } from '../../control-plane/checks/lockout.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
 import { refuseDeleted } from '../../state/declared.ts'
@@ -104,7 +105,7 @@ export async function validateCluster(
     checkNextBoot(cluster, results, options.isQuick ?? false),
     checkSystemComponents(operation, cluster, results, inventory, options.onDiagnosis),
   ])
-  return [...results, ...ofBoot, ...ofComponents]
+  return withLockoutNamed([...results, ...ofBoot, ...ofComponents])
 }
 
 /** Between the stages of a rotation. @throws HoldfastError `checks-not-passed` */

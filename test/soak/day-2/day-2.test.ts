@@ -153,6 +153,16 @@ test("a crashing apiserver's error is read from its machine", async () => {
   await works()
 })
 
+test('`host diagnose` finds nothing on healthy machines, and names a suspended scheduler', async () => {
+  const causes = async () =>
+    JSON.parse((await holdfast(['host', 'diagnose', `--cluster=${clusterName}`, '-o', 'json'])).out).causes
+  await eventually('nothing is found', 60_000, async () => expect(await causes()).toEqual([]))
+  await inside(master, 'pkill -STOP -x kube-scheduler')
+  onTestFinished(async () => void (await inside(master, 'pkill -CONT -x kube-scheduler || :')))
+
+  expect(await causes()).toMatchObject([{ id: 'suspended', host: master.id }])
+})
+
 test('an aggregated API that is down', async () => {
   const service = { namespace: 'default', name: 'gone' }
   await plant('/apis/apiregistration.k8s.io/v1/apiservices', {
@@ -229,6 +239,40 @@ test('a network that drops large packets', async () => {
   onTestFinished(async () => void (await inside(worker, 'nft delete table ip narrow')))
 
   await says({ 'trial-network': `^NO: on ${worker.id}: `, 'trial-dns': '^yes' })
+})
+
+test('a healthy apiserver that pods cannot reach', async () => {
+  const rule = `chain api { type filter hook forward priority 0; ip daddr ${master.address} tcp dport 6443 drop; }`
+  await inside(worker, `nft 'table ip fenced { ${rule}; }'`)
+  onTestFinished(async () => void (await inside(worker, 'nft delete table ip fenced')))
+
+  await says({
+    'trial-api': `^NO: on ${worker.id}: cannot reach ${master.address}:6443,`,
+    apiservers: '^yes',
+  })
+})
+
+test("a master's kubelet that has lost its certificate gets a new one", async () => {
+  await inside(master, 'rm /var/lib/kubelet/pki/kubelet-client-*; systemctl --no-block restart kubelet')
+
+  await eventually('the kubelet runs', 60_000, () =>
+    inside(master, 'test -s /var/lib/kubelet/pki/kubelet-client-current.pem && ss -Hltn | grep -q :10250'),
+  )
+
+  await works()
+})
+
+test('the cluster-admin role returns', async () => {
+  const path = '/apis/rbac.authorization.k8s.io/v1/clusterroles/cluster-admin'
+  const before = await get(target, path)
+
+  await remove(target, path)
+
+  await eventually('it is back', 60_000, async () => {
+    const { metadata, rules } = await get(target, path)
+    expect([metadata.uid === before.metadata.uid, rules]).toEqual([false, before.rules])
+  })
+  await works()
 })
 
 test('a namespace that a finalizer keeps is named, but not one whose pod is still ending', async () => {

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -17,6 +18,9 @@ const serverPem = '/var/lib/kubelet/pki/kubelet-server-current.pem'
 const timeoutMs = 90_000
 /** kubelet has made three requests by then. */
 const restartAfterMs = 18_000
+
+/** kubelet then exits at every start. During a renewal, it has the bootstrap file instead. */
+export const hasLostKubeletCertificate = (): boolean => !existsSync(kubeletPem) && !existsSync(bootstrapConf)
 
 /** Gets new kubelet certificates unless the current signing CA has already issued them. */
 export async function renewKubelet(): Promise<void> {

@@ -5,7 +5,7 @@ import { fromKubeconfig, isKubeReason, type KubeApi, type KubeObject } from '../
 import type { ConfigMap, Node, Secret } from '../../../kube/api/objects.ts'
 import { superAdminConf } from '../../context.ts'
 import { readIfThere } from '../../files.ts'
-import { adminGroup, administrators } from '../../installed/access.ts'
+import { adminGroup, administrators, clusterAdmin } from '../../installed/access.ts'
 import { decideObject } from '../../installed/decide.ts'
 import { collectionOf, configMap, pathOf } from '../../installed/manifest.ts'
 import { groupLabel } from '../../node/node-watch.ts'
@@ -69,7 +69,7 @@ export async function versionToInstall(
 }
 
 /**
- * Grants admin.conf its permissions, in a new cluster or after its binding was deleted. Only super-admin.conf, which
+ * Grants admin.conf its permissions, in a new cluster or after its role or binding was deleted. Only super-admin.conf, which
  * bypasses RBAC, can do that. If this master has already deleted that file, kubeadm recreates it.
  *
  * Removing the group from the binding is the only user edit that is reverted: it locks out the agents and the CLI.
@@ -78,6 +78,7 @@ export async function bindAdministrators(): Promise<void> {
   if ((await readIfThere(superAdminConf)) === undefined) await kubeadmInit(new Set(['kubeconfig']))
   const api = await fromKubeconfig(superAdminConf)
   try {
+    if (!(await api.tryGet(pathOf(clusterAdmin)))) await api.create(collectionOf(clusterAdmin), clusterAdmin)
     const path = pathOf(administrators)
     const found = await api.tryGet<KubeObject & { subjects?: { kind: string; name: string }[] }>(path)
     const step = decideObject(
