@@ -107,9 +107,12 @@ function registerRestore(etcd: CliCommand, cli: Cli): void {
         if (undo) cli.io.out(`To undo it: ${undo}\n`)
         return
       }
-      const { backup, isOwn, lostWrites } = await cli.operateOn(options, name, (operation, cluster) =>
-        planRollback(operation, cluster, id, how),
-      )
+      const { backup, isOwn, lostWrites } = await cli.operateOn(options, name, async (operation, cluster) => {
+        const plan = await planRollback(operation, cluster, id, how)
+        const { warnOfStaleRecords } = await import('../../operations/recovery/stale-records.ts')
+        if (plan.backup.etcd === 'main') await warnOfStaleRecords(operation, cluster)
+        return plan
+      })
       const lost = lostWrites === undefined ? 'All writes' : `${lostWrites} writes`
       const age = inUnits(Date.now() - Date.parse(backup.takenAt))
       if (!isOwn) cli.io.out(`This backup is from an earlier cluster also named ${name}.\n`)

@@ -38,11 +38,13 @@ export function registerRecover(program: CliCommand, cli: Cli): void {
     .option('--accept-loss', 'use salvaged data although it may not be exact')
     .option('-y, --yes', 'recover the cluster')
     .runOnCluster(async (name, options: RecoverOptions) => {
-      const [{ planRecovery, recoverCluster, refuseIfNeedless }, { checkBackups, surveyData }] =
-        await Promise.all([
-          import('../../operations/recovery/recover.ts'),
-          import('../../operations/recovery/rebuild.ts'),
-        ])
+      const [
+        { planRecovery, recoverCluster, refuseIfNeedless },
+        { checkBackups, keepsEveryWrite, surveyData },
+      ] = await Promise.all([
+        import('../../operations/recovery/recover.ts'),
+        import('../../operations/recovery/rebuild.ts'),
+      ])
       const { from, gone, acceptLoss: acceptsLoss, yes = false } = options
       const keyFile = options.key && resolve(cli.io.cwd, options.key)
       if (!yes) {
@@ -59,6 +61,8 @@ export function registerRecover(program: CliCommand, cli: Cli): void {
           await cli.operateOn(options, name, async (operation, cluster) => {
             await refuseIfNeedless(operation, plan.survey, from)
             await checkBackups(operation, cluster, plan.survey, { keyFile })
+            const { warnOfStaleRecords } = await import('../../operations/recovery/stale-records.ts')
+            if (!keepsEveryWrite(plan.survey, plan.salvage)) await warnOfStaleRecords(operation, cluster)
           })
         cli.io.out(
           `\nTo recover ${name}, add --yes${plan.salvage?.isExact === false ? ' --accept-loss' : ''}.\n`,

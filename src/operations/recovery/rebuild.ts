@@ -30,6 +30,7 @@ import {
 import { backupsOf } from '../backups/store.ts'
 import { refuseLostLock } from '../lock.ts'
 import type { Cluster, Operation } from '../operation.ts'
+import { warnOfStaleRecords } from './stale-records.ts'
 import { generationsOf, readUnfinished } from './unfinished.ts'
 
 /** Finds every copy of a cluster's data. Changes none of them. */
@@ -122,6 +123,13 @@ interface ApplyOptions extends RebuildOptions {
   salvage?: RebuildContext['salvage']
 }
 
+/** Whether the cluster continues with a member's own, whole data. Pure. */
+export function keepsEveryWrite({ etcds }: DataSurvey, salvage: { isExact: boolean } | undefined): boolean {
+  const main = etcds.filter(isLost).find(({ etcd }) => etcd === 'main')
+  const isOwnData = !main || (main.decision.do === 'rebuild' && main.decision.from.kind === 'member')
+  return isOwnData && salvage?.isExact !== false
+}
+
 /** Applies a survey's decisions. `recover`, `etcd restore` and `restore` all call this, and then `finishRestore`. */
 export async function rebuildEtcd(
   operation: Operation,
@@ -134,11 +142,9 @@ export async function rebuildEtcd(
   refuseUnreachableMasters(survey)
   await adoptSecretsKeys(operation, cluster.name, await checkBackups(operation, cluster, survey, access))
   const lost = survey.etcds.filter(isLost)
-  const main = lost.find(({ etcd }) => etcd === 'main')
-  const isOwnData = !main || (main.decision.do === 'rebuild' && main.decision.from.kind === 'member')
   // A member may have the data of an interrupted restore.
   const earlier = await readUnfinished(operation, survey)
-  const isCurrent = isOwnData && salvage?.isExact !== false && earlier?.isCurrent !== false
+  const isCurrent = keepsEveryWrite(survey, salvage) && earlier?.isCurrent !== false
   const sizes = survey.etcds.flatMap(({ copies }) => copies.map(({ backup }) => backup?.sizeBytes ?? 0))
   const restored = { isCurrent, sizeBytes: Math.max(0, ...sizes) }
   if (lost.length > 0) {
@@ -146,6 +152,7 @@ export async function rebuildEtcd(
     const own = generationsOf(survey)
     const generations = earlier ? earlier.generations && { ...own, ...earlier.generations } : own
     await operation.store.put(keys.rebuilt(cluster.name), rebuiltFormat.write({ ...restored, generations }))
+    if (!isCurrent && !options.hasNewMachines) await warnOfStaleRecords(operation, cluster)
     if (!isCurrent) await operation.restoreHooks.beforeOlderData(operation, cluster, !options.hasNewMachines)
     await survey.rebuild(lost, {
       withSnapshot: (backup, use) => withPlainSnapshot(operation, cluster, backup, access, use),
