@@ -61,6 +61,8 @@ export interface PlanRequest {
   roles?: 'current' | 'declared'
   /** On existing hosts: also evicts a CoreDNS pod if all are on one node. */
   spreadsDns?: boolean
+  /** On existing hosts: whether new masters and spares get the control plane taint. Default: if that is safe. */
+  taints?: boolean | undefined
   /** On existing hosts: does not convert a cluster that was only adopted. */
   onlyUpgrades?: boolean
   /** Skips the health checks. Their results can change the steps, but never cause an error. */

@@ -68,6 +68,8 @@ export interface ChangeHosts {
   nodes: readonly string[]
   /** The plan's target masters, if a failover has made them differ from the declared ones. */
   masters?: readonly string[]
+  /** Whether its new masters or spares get the control plane taint. Default: `taintsNewMasters`. */
+  taints?: boolean
   /** etcd voters after this step. */
   votersAfter: number
   /** Available voters during this step, if some restart. */

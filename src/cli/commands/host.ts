@@ -94,13 +94,21 @@ function registerConvert(host: CliCommand, cli: Cli): void {
       .option('--masters <nodes>', 'comma-separated hosts to use as masters')
       .option('--spares <nodes>', 'hosts that replace failed masters, or `none`')
       .option('--balancer <kind>', 'API load balancer: per-node, external=ADDRESS, vip=ADDRESS or nginx=HOST')
+      .option('--taint', 'taint new masters and spares even if their pods have nowhere else to go')
+      .option('--no-taint', 'keep running pods on new masters and spares')
       .addOption(
         new Option('--undo', 'revert the last conversion').conflicts(['masters', 'spares', 'balancer']),
       ),
   ).runOnCluster(
     async (
       cluster,
-      options: ChangeFlags & { masters?: string; spares?: string; balancer?: string; undo?: boolean },
+      options: ChangeFlags & {
+        masters?: string
+        spares?: string
+        balancer?: string
+        undo?: boolean
+        taint?: boolean
+      },
     ) => {
       const { convertCluster, undoConversion } = await import('../../operations/hosts/convert.ts')
       if (options.undo)
@@ -125,9 +133,9 @@ function registerConvert(host: CliCommand, cli: Cli): void {
       const balancer = options.balancer === undefined ? undefined : parseBalancer(options.balancer)
       await planOrChange(cli, options, {
         cluster,
-        command: `${cli.command} ${cluster}${flagWords({ masters: masters?.join(','), spares: options.spares, balancer: options.balancer })}`,
+        command: `${cli.command} ${cluster}${flagWords({ masters: masters?.join(','), spares: options.spares, balancer: options.balancer, taint: options.taint, 'no-taint': options.taint === false })}`,
         run: (operation, name, change, how) =>
-          convertCluster(operation, name, change, { ...how, choosesRoles }),
+          convertCluster(operation, name, change, { ...how, choosesRoles, taints: options.taint }),
         change: (declaration) => {
           const changed = choosesRoles ? withChosenRoles(declaration, { masters, spares }) : declaration
           return balancer ? withBalancer(changed, balancer) : changed

@@ -142,9 +142,7 @@ export function planConversion(
       action: 'start-masters',
       nodes: named(starting),
       where: `control plane on ${listed(starting)}`,
-      reason: taintsNewMasters(nodes, wanted)
-        ? 'starts apiserver, controller-manager and scheduler; adds the control plane label and taint'
-        : 'starts apiserver, controller-manager and scheduler; adds the control plane label but no taint, so pods can still run there',
+      reason: startReason(taintsNewMasters(nodes, wanted)),
     })
   const grown = nodes.map((node) => (joining.includes(node) ? asMaster(node) : node))
   const outdated = grown.filter(
@@ -202,6 +200,9 @@ export function planConversion(
     add({ action: 'compare-members', nodes: [], where: 'etcd data on all members', reason: 'checks hashes' })
   return steps
 }
+
+export const startReason = (taints: boolean): string =>
+  `starts apiserver, controller-manager and scheduler; adds the control plane label ${taints ? 'and taint' : 'but no taint, so pods can still run there'}`
 
 const reasons = {
   'per-node': 'every node gets its own load balancer',

@@ -1,3 +1,5 @@
+import { compareVersions } from '../../spec/kubernetes-version.ts'
+
 /** The control plane state of a kubeadm cluster on existing hosts. */
 export interface HostsCluster {
   endpoint: Endpoint
@@ -156,6 +158,10 @@ export function modelAmong(
     .filter((node) => isMaster(node) && !node.unreachable && !node.stopped?.length && node.name !== except)
     .toSorted((one, other) => rank(other) - rank(one))[0]
 }
+
+/** Before 1.35, a restarted kubelet marks pods not ready until their next probe (kubernetes/kubernetes#100277). */
+export const forgetsReadiness = ({ notReady, versions }: HostNode): boolean =>
+  !notReady && compareVersions(versions?.[0] ?? '', '1.35.0') < 0
 
 /** A node that has just joined. */
 export const newNode = ({ name, address }: Pick<HostNode, 'name' | 'address'>): HostNode => ({

@@ -22,6 +22,16 @@ export function inParallel<Step extends PlanStep>(
   })
 }
 
+/** The nodes of steps that run together. Pure. */
+export function batchesOf(
+  steps: readonly PlanStep[],
+  nodesOf: (step: PlanStep) => readonly string[],
+): string[][] {
+  const batches: string[][] = []
+  for (const step of steps) batches.push([...((step.beside && batches.pop()) || []), ...nodesOf(step)])
+  return batches.filter(({ length }) => length > 0)
+}
+
 /** Upgrades existing hosts other than masters in parallel. Pure. */
 export const withParallelUpgrades = (steps: readonly PlanStep[], size: number): PlanStep[] =>
   inParallel(steps, size, (step) => step.action === 'upgrade-node' && step.votersMeanwhile === undefined)

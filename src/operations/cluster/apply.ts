@@ -36,6 +36,7 @@ export interface ApplyOptions
     | 'roles'
     | 'spreadsDns'
     | 'onlyUpgrades'
+    | 'taints'
     | 'keepsDestination'
     | 'keepsCharts'
   > {

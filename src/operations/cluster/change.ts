@@ -28,8 +28,17 @@ export async function changeCluster(
   change: (declaration: Declaration) => Declaration,
   { apply, beforeChange, ...options }: ChangeOptions,
 ): Promise<Applied> {
-  const { replace, maxUnavailable, roles, spreadsDns, onlyUpgrades } = options
-  const asked = { change, replace, maxUnavailable, roles, spreadsDns, onlyUpgrades, keepsCharts: true }
+  const { replace, maxUnavailable, roles, spreadsDns, onlyUpgrades, taints } = options
+  const asked = {
+    change,
+    replace,
+    maxUnavailable,
+    roles,
+    spreadsDns,
+    onlyUpgrades,
+    taints,
+    keepsCharts: true,
+  }
   if (!apply) return planCluster(operation, cluster, asked)
   const former = await withOperationLock(operation, cluster, async () => {
     const plan = await planCluster(operation, cluster, { ...asked, errorsOnly: true })

@@ -2,6 +2,7 @@ import { HoldfastError, messageWithRemedy, type Problem } from '../../base/error
 import { clusterIn } from '../../control-plane/kubeadm/host/settings.ts'
 import { type Access, openAccess } from '../../control-plane/kubeadm/observe/access.ts'
 import { observeHosts } from '../../control-plane/kubeadm/observe/hosts.ts'
+import { disruptionWarnings } from '../../control-plane/kubeadm/preflight/applications.ts'
 import { examineHosts } from '../../control-plane/kubeadm/preflight/new-hosts.ts'
 import { liveNodeError } from '../../control-plane/kubeadm/preflight/retirement.ts'
 import { publishSpec } from '../../control-plane/kubeadm/revisions/publish.ts'
@@ -78,7 +79,10 @@ export async function removeHost(
     name,
     successor,
   )
-  const losses = await lossWarnings(await openCluster(operation, cluster), [{ id: name }])
+  const losses = [
+    ...(await lossWarnings(await openCluster(operation, cluster), [{ id: name }])),
+    ...(why === undefined ? await disruptionWarnings(access, { drained: [[name]] }) : []),
+  ]
   if (apply) for (const { message } of losses) operation.report({ type: 'warning', message })
   const isSpare = hosts.some((host) => host.name === name && host.role === 'spare')
   const roles = rolesWithout(hosts, name, masters, isSpare ? successor : undefined)

@@ -2,6 +2,7 @@ import { error, HoldfastError, interrupted, messageOf, type Problem, warning } f
 import { hostsAtOnce, mapLimit } from '../../base/pool.ts'
 import { untilClear } from '../../base/until.ts'
 import { splitBrainProblems } from '../../control-plane/kubeadm/checks/split-brain.ts'
+import { disruptionWarnings } from '../../control-plane/kubeadm/preflight/applications.ts'
 import {
   isRebootRequired,
   observeForReboot,
@@ -12,7 +13,7 @@ import { readTurns, type Turns } from '../../control-plane/kubeadm/reboot/record
 import { continueHint } from '../../control-plane/kubeadm/reboot/until-back.ts'
 import type { StepContext } from '../../control-plane/kubeadm/steps/step-context.ts'
 import type { HostNode } from '../../core/plan/host-node.ts'
-import type { MaxUnavailable } from '../../core/plan/max-unavailable.ts'
+import { batchesOf, type MaxUnavailable } from '../../core/plan/max-unavailable.ts'
 import { simulateQuorum } from '../../core/plan/quorum-line.ts'
 import { planReboots, type RebootPlan, whyHalt } from '../../core/plan/reboot.ts'
 import type { DrainSettings, PlanStep } from '../../core/steps.ts'
@@ -114,6 +115,11 @@ async function planRun(operation: Operation, cluster: string, options: RebootOpt
     ...(finished.length > 0 ? [resumeWarning(finished)] : []),
     ...(await splitBrainProblems(context, observed)),
     ...plan.problems,
+    ...(await disruptionWarnings(context, {
+      drained: batchesOf(plan.steps, (step) => nodesOf([step])),
+      until: 'is back',
+      isDrained: observed.nodes.length > 1,
+    })),
     // A patch may be the fix, so the check after it decides.
     ...(await bootProblems(context, due, options.force || patch !== undefined)),
   ]

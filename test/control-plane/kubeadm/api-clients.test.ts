@@ -391,6 +391,23 @@ describe('a pod network that depends on one host', () => {
     expect(await warnings(cilium(host))).toEqual(['', ''])
   })
 
+  test.each([
+    ['v3.31.2', 'vip=ADDRESS'],
+    ['v3.32.1', `host=${name}`],
+  ])('Calico %s is sent to %s', async (tag, remedy) => {
+    const container = { ...variable('b'), image: `quay.io/calico/node:${tag}` }
+
+    expect(await warnings(network('calico-node', container))).toEqual(both(remedy))
+  })
+
+  test("is reported if its controller uses the endpoint's name from the pod network", async () => {
+    const world = network('calico-kube-controllers', variable(name))
+    world.objects.pods.metadata.name = 'calico-kube-controllers-x'
+    world.objects.pods.spec.hostNetwork = false
+
+    expect((await warnings(world))[0]).toContain('can resolve')
+  })
+
   test('is still reported after that master was replaced', async () => {
     const [checked] = await warnings({
       ...cilium(first),

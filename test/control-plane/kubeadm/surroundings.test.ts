@@ -3,11 +3,7 @@ import { parseHostFacts } from '../../../src/control-plane/kubeadm/host/facts.ts
 import { describeCluster } from '../../../src/control-plane/kubeadm/observe/observe.ts'
 import { kubeletProxyProblems, portProblems } from '../../../src/control-plane/kubeadm/preflight/endpoint.ts'
 import { takeoverProblems } from '../../../src/control-plane/kubeadm/preflight/new-hosts.ts'
-import {
-  kubeProxyProblems,
-  policyProblems,
-  volumeProblems,
-} from '../../../src/control-plane/kubeadm/preflight/workloads.ts'
+import { kubeProxyProblems, policyProblems } from '../../../src/control-plane/kubeadm/preflight/workloads.ts'
 import { usesProxy } from '../../../src/kube/network/no-proxy.ts'
 import { said, seenWith } from './seen.ts'
 
@@ -104,7 +100,7 @@ test('neither a node of another cluster nor a pod network is taken over', () => 
 
 const apiWith = (kind: string, specs: Record<string, object>) => ({
   async each(path: string, use) {
-    if (path.endsWith(kind))
+    if (path.endsWith(`/${kind}`) && !path.includes('calico.org/v1/networkpolicies'))
       for (const [name, spec] of Object.entries(specs))
         use({ metadata: { namespace: 'kube-system', name }, spec })
   },
@@ -122,23 +118,30 @@ test('a kube-proxy that would ask a proxy for the new name is refused', async ()
   ])
 })
 
-test('policies that allow only the old master, and volumes on a new one, are named', async () => {
+test.each([
+  ['globalnetworkpolicies', { egress: [{ action: 'Allow', destination: { nets: ['10.0.0.1/32'] } }] }, 1],
+  ['globalnetworkpolicies', { egress: [{ action: 'Deny', destination: { nets: ['10.0.0.1/32'] } }] }, 0],
+  ['ciliumnetworkpolicies', { egress: [{ toCIDR: ['10.0.0.1/32'] }] }, 1],
+  ['ciliumnetworkpolicies', { egress: [{ toCIDRSet: [{ cidr: '10.0.0.0/24' }] }] }, 0],
+  ['ciliumnetworkpolicies', { ingress: [{ fromCIDRSet: [{ cidr: '10.0.0.1/32' }] }] }, 0],
+])('%s are read too: %j', async (kind, spec, count) => {
+  const observed = seenWith()
+
+  expect(await policyProblems(apiWith(kind, { spec }), observed, observed.nodes.slice(1, 3))).toHaveLength(
+    count,
+  )
+})
+
+test('policies that allow only the old master are named', async () => {
   const allowing = (cidr: string) => ({ egress: [{ to: [{ ipBlock: { cidr } }] }] })
   const policies = apiWith('networkpolicies', {
     one: allowing('10.0.0.1/32'),
     all: allowing('10.0.0.0/24'),
     none: {},
   })
-  const on = (name: string) => ({
-    claimRef: { namespace: 'db', name },
-    nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions: [{ values: [name] }] }] } },
-  })
   const observed = seenWith()
 
   expect(pathsOf(await policyProblems(policies, observed, observed.nodes.slice(1, 3)))).toEqual([
     'warning kube-system/one',
   ])
-  expect(
-    pathsOf(await volumeProblems(apiWith('persistentvolumes', { b: on('b'), d: on('d') }), ['b', 'c'])),
-  ).toEqual(['warning db/b'])
 })

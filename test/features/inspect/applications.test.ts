@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { applicationLines, inspectionExitCode } from '../../../src/cli/show-inspection.ts'
 import { gatherWithApplications } from '../../../src/features/inspect/applications/read.ts'
-import { requestsOf } from '../../../src/features/inspect/applications/resources.ts'
 import { inspectionPage } from '../../../src/features/inspect/page.ts'
 import { nodeFacts } from '../../../src/features/inspect/read-nodes.ts'
 import { inspectionOf } from '../../../src/features/inspect/report.ts'
 import { KubeApiError } from '../../../src/kube/api/api.ts'
+import { requestsOf } from '../../../src/kube/scheduling/resources.ts'
 import { testCli } from '../../cli/support.ts'
 
 /* A managed cluster. A node's zone is the first letter of its name. */

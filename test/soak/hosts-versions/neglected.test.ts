@@ -8,6 +8,7 @@ import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { untilMasters } from '../../e2e/support/pool.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 import { oldest } from '../hosts/oldest-version.ts'
+import { changeSpec } from '../hosts-endpoint/common.ts'
 import { importImages, packagedBed } from '../hosts-packages/packaged-hosts.ts'
 import { inV1beta3, prepareOldHost, writeOldImages } from './old-software.ts'
 
@@ -92,8 +93,53 @@ test('it goes through each version with a backup, and stops before the one that 
   expect(await sh(host('a'), 'apt-mark showhold; pgrep -a kube-apiserver')).toMatch(/^kubeadm.*event-ttl=2h/s)
 })
 
-test('it is converted, and a spare replaces its first master', { timeout }, async () => {
-  console.log(await run([...convertTo('abc'), '--spares=host-d']))
+async function deploy(name: string, replicas: number, spec: object): Promise<void> {
+  const labels = { app: name }
+  const containers = [{ name, image: 'registry.k8s.io/pause:3.6' }]
+  const template = { metadata: { labels }, spec: { containers, ...spec } }
+  const deployment = {
+    apiVersion: 'apps/v1',
+    kind: 'Deployment',
+    metadata: { name },
+    spec: { replicas, selector: { matchLabels: labels }, template },
+  }
+  await host('a').host.writeFile('/root/deployment.json', JSON.stringify(deployment))
+  await kubectl(host('a'), 'create', '--filename=/root/deployment.json')
+  await untilRunning(name)
+}
+
+const untilRunning = (name: string) =>
+  kubectl(host('a'), 'rollout', 'status', `deployment/${name}`, '--timeout=100s')
+
+test('the plan for a reboot names the applications that stop, and the data that is deleted', async () => {
+  await deploy('cache', 1, { volumes: [{ name: 'data', emptyDir: {} }] })
+  await deploy('pinned', 1, { nodeSelector: { 'kubernetes.io/hostname': 'host-d' } })
+
+  const plan = await run(['host', 'reboot', '--all', '--cluster=shop', '--force'])
+
+  console.log(plan)
+  expect(plan).toMatch(/until their node is back.*: default\/pinned \(/)
+  expect(plan).toMatch(/start on another node: default\/cache\n/)
+  expect(plan).toMatch(/emptyDir data of these pods: default\/cache-/)
+})
+
+test('it is converted, and an application that needs three nodes keeps them', { timeout }, async () => {
+  const apart = { topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: { app: 'db' } } }
+  await deploy('db', 3, {
+    affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [apart] } },
+  })
+
+  const said = await run(convertTo('abc'))
+
+  console.log(said)
+  expect(said).toMatch(/host-b and host-c will not get the control plane taint.*default\/db/)
+  await kubectl(host('a'), 'delete', 'pods', '--selector=app=db')
+  await untilRunning('db')
+})
+
+test('a spare replaces its first master', { timeout }, async () => {
+  await changeSpec(bed, { repair: { after: '30s', boot: '30s' } })
+  await run(['host', 'convert', 'shop', '--spares=host-d', '--yes'])
   await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
   const admin = targetIn(await host('b').host.readFile('/etc/kubernetes/admin.conf'))
   const target = { ...admin, server: `https://${host('b').address}:6443` }

@@ -15,6 +15,24 @@ import {
 } from '../observe/api-clients.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 
+/** Includes its controllers, which may run on the pod network themselves. */
+const isOfPodNetwork = (pod: Pod): boolean =>
+  isPodNetwork(pod) || /^(calico|tigera|cilium)-/.test(pod.metadata?.name ?? '')
+
+const needsAddress =
+  'Give the API an address with `holdfast host convert --balancer vip=ADDRESS`, and use that'
+
+const cannotResolve = (
+  { endpoint }: ObservedCluster,
+  pod: Pod,
+  hosts: readonly string[],
+  names: ReadonlyMap<string, Resolved>,
+): boolean =>
+  !endpoint.existing &&
+  !pod.spec?.hostNetwork &&
+  hosts.includes(endpoint.name) &&
+  addressesFor(pod, endpoint.name, endpoint, names).includes(endpoint.name)
+
 /** Warns while a pod network reaches the API through only one host, although others could serve it. */
 export async function podNetworkEndpoint(
   access: ClientHosts,
@@ -25,12 +43,14 @@ export async function podNetworkEndpoint(
   const masters = nodes.flatMap(({ name, member, isInPool }) => (member || isInPool ? name : []))
   if (masters.length < 2) return undefined
   try {
-    const declared = await readApiClients(await access.api(), endpoint.port, isPodNetwork)
+    const declared = await readApiClients(await access.api(), endpoint.port, isOfPodNetwork)
     const clients = await withRunning(access, observed, declared)
     const names = await resolveNames(access, observed, masters, clients)
     const first = endpoint.existing || isManaged(nodes) ? '' : 'Run `holdfast host convert` first. '
     const notes = clients.flatMap(({ pod, settings }) =>
       settings.flatMap(({ where, hosts }) => {
+        if (cannotResolve(observed, pod, hosts, names))
+          return `${workloadName(pod)} uses ${endpoint.name} (${where}), which only pods on the host's network can resolve. ${needsAddress}`
         const node = pinnedNode(observed, pod, hosts, names)
         const remedy = podNetworkRemedy(observed, pod, sharedAddress(spec.balancer, nodes))
         return node
@@ -70,6 +90,12 @@ export function podNetworkRemedy(
   const name = workloadName(pod)
   if (name.includes('cilium'))
     return `Set the Helm values \`k8sServiceHost=${host},k8sServicePort=${port}\`, and restart cilium and cilium-operator`
+  // Its operator also gives the name to pods that cannot resolve it (projectcalico/calico#7165).
+  const isOldCalico = (pod.spec?.containers ?? []).some(({ image = '' }) =>
+    /calico.*:v3\.([12]?\d|3[01])\./.test(image),
+  )
+  if (isOldCalico && host === endpoint.name && !endpoint.existing)
+    return `Calico before 3.32 cannot use ${host}. ${needsAddress} in the ConfigMap kubernetes-services-endpoint`
   if (name.includes('calico'))
     return `Set the Helm values \`kubernetesServiceEndpoint.host=${host},kubernetesServiceEndpoint.port=${port},dnsPolicy=Default\`, or edit the ConfigMap kubernetes-services-endpoint, and restart Calico and its operator`
   return `Point it at https://${host}:${port}, and restart its pods`

@@ -24,11 +24,13 @@ import { supportProblems } from '../host/versions.ts'
 import type { Access } from '../observe/access.ts'
 import { endpointName } from '../observe/endpoint-choice.ts'
 import { type HostsObservation, observeHosts } from '../observe/hosts.ts'
+import { disruptionsOf } from '../preflight/applications.ts'
 import { preflight } from '../preflight/preflight.ts'
 import { planAgentFiles, planAgentStart, planFencing } from './agents.ts'
 import { withDnsSpread } from './dns.ts'
 import { planSettings } from './settings.ts'
 import { currentSpares, failoverProblems, planSpares } from './spares.ts'
+import { withTaints } from './taints.ts'
 import { upgradePlan } from './upgrade.ts'
 
 interface PlanInput extends HostsObservation {
@@ -119,7 +121,15 @@ export async function planKubeadm(
     observed && spreadsDns
       ? await access(cluster).readApi((api) => withDnsSpread(api, listed))
       : { steps: listed, problems: [] }
-  const steps = dns.steps.map((step) => (hasFailedOver ? { ...step, masters } : step))
+  // The slow part waits until the plan is final.
+  const tainted =
+    observed && !observed.skipped?.size
+      ? await withTaints(access(cluster), observed, dns.steps, {
+          wanted: masters,
+          isRequested: request.taints,
+        })
+      : { steps: dns.steps, problems: [] }
+  const steps = tainted.steps.map((step) => (hasFailedOver ? { ...step, masters } : step))
   if (observed?.skipped?.size && steps.length > 0) return replan()
   if (stepsOnly) return { steps, problems: [] }
   // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
@@ -134,6 +144,10 @@ export async function planKubeadm(
     ...(observed && mayDowngrade ? versionProblems(version, [observed.version]) : []),
     ...upgrade.problems,
     ...dns.problems,
+    ...tainted.problems,
+    ...(observed && !request.errorsOnly
+      ? await disruptionsOf(access(cluster), observed, steps, cluster, request)
+      : []),
     ...(observed && roles === 'current' ? failoverProblems(declared.cluster, cluster, observed) : []),
   ]
   return {

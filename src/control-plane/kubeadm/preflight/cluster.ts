@@ -16,7 +16,6 @@ import {
   masterManifests,
   modelAmong,
   newNode,
-  taintsNewMasters,
 } from '../../../core/plan/host-node.ts'
 import { inKubernetes, normalizePath } from '../../../kube/kubeadm/paths.ts'
 import { isManifestCopy } from '../../../kube/kubeadm/static-pod.ts'
@@ -49,7 +48,7 @@ import { existingEndpointProblems } from './existing-endpoint.ts'
 import { localServiceProblems } from './local-services.ts'
 import { driftProblems, hostSpecificProblems } from './manifest-drift.ts'
 import { retirementProblems } from './retirement.ts'
-import { kubeProxyProblems, policyProblems, volumeProblems } from './workloads.ts'
+import { kubeProxyProblems, policyProblems } from './workloads.ts'
 
 const keyFolder = inKubernetes('pki')
 
@@ -116,7 +115,7 @@ export async function refusals(
           masterCapacityProblems(access, observed, model, scope),
         ]
       : []),
-    ...(model || changesEndpoint ? [objectProblems(access, observed, wanted, scope)] : []),
+    ...(model || changesEndpoint ? [objectProblems(access, observed, scope)] : []),
     ...(steps.length > 0
       ? [clientProblems(access, observed, changeOf(observed, wanted, spec.balancer, steps))]
       : []),
@@ -321,7 +320,6 @@ async function masterCapacityProblems(
 async function objectProblems(
   access: Hosts,
   observed: ObservedCluster,
-  wanted: readonly string[],
   { joining }: Scope,
 ): Promise<Problem[]> {
   const api = await access.api()
@@ -332,7 +330,6 @@ async function objectProblems(
       observed,
       observed.nodes.filter(({ name }) => joining.includes(name)),
     ),
-    taintsNewMasters(observed.nodes, wanted) ? volumeProblems(api, joining) : [],
   ])
   return found.flat()
 }

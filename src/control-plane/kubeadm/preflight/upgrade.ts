@@ -98,7 +98,7 @@ export function diskSpaceProblems(name: string, { etcdKib, freeKib }: Installati
 }
 
 /** The steps that restart kubelet on their nodes. */
-const restarting: ConvertStep['action'][] = [
+export const kubeletRestarts: ConvertStep['action'][] = [
   'configure-host',
   'name-endpoint',
   'retire-master',
@@ -121,7 +121,7 @@ export function earlyKubeletProblems(
     const turn = steps.findIndex((step) => step.action === 'upgrade-node' && step.nodes.includes(name))
     const before = turn < 0 ? steps : steps.slice(0, turn)
     const isPointed = usingOldAddress.includes(name) && before.some(({ action }) => action === 'use-endpoint')
-    if (!isAhead || !(isPointed || nodesIn(before, ...restarting).includes(name))) return []
+    if (!isAhead || !(isPointed || nodesIn(before, ...kubeletRestarts).includes(name))) return []
     return error(
       `nodes.${name}`,
       `${name} has kubelet ${installed} installed, and a restart would make it newer than the cluster (${version})`,

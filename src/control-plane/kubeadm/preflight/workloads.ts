@@ -1,9 +1,9 @@
 import { error, type Problem, warning } from '../../../base/errors.ts'
+import { isObject } from '../../../base/shape.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
-import { isExpiring } from '../../../core/plan/recycle-bin.ts'
-import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import { type KubeApi, KubeApiError, type KubeObject } from '../../../kube/api/api.ts'
 import { collect } from '../../../kube/api/collect.ts'
-import type { DaemonSet, NetworkPolicy, PersistentVolume } from '../../../kube/api/objects.ts'
+import type { DaemonSet } from '../../../kube/api/objects.ts'
 import { noProxyIn, usesProxy } from '../../../kube/network/no-proxy.ts'
 import { isInRange } from '../../../spec/cidr.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -12,7 +12,8 @@ import type { ObservedCluster } from '../observe/observe.ts'
 
 type Reader = Pick<KubeApi, 'each'>
 
-const fullName = ({ metadata }: KubeObject): string => `${metadata?.namespace}/${metadata?.name}`
+const fullName = ({ metadata }: KubeObject): string =>
+  [metadata?.namespace, metadata?.name].filter(Boolean).join('/')
 
 /** kubeadm passes its own proxy environment variables to kube-proxy. */
 export function kubeProxyProblems(
@@ -33,46 +34,44 @@ export function kubeProxyProblems(
   })
 }
 
+/** By kind. Calico and Cilium have their own. */
+const policyPaths = {
+  NetworkPolicy: 'networking.k8s.io/v1/networkpolicies',
+  'Calico NetworkPolicy': 'crd.projectcalico.org/v1/networkpolicies',
+  GlobalNetworkPolicy: 'crd.projectcalico.org/v1/globalnetworkpolicies',
+  CiliumNetworkPolicy: 'cilium.io/v2/ciliumnetworkpolicies',
+  CiliumClusterwideNetworkPolicy: 'cilium.io/v2/ciliumclusterwidenetworkpolicies',
+}
+
+/** The destinations that a policy of any of those kinds allows. */
+function egressRanges(value: unknown, key = ''): string[] {
+  if (typeof value === 'string') return /^(cidr|nets|toCIDR)$/.test(key) ? [value] : []
+  if (Array.isArray(value)) return value.flatMap((one) => egressRanges(one, key))
+  if (!isObject(value) || value['action'] === 'Deny' || /^(metadata|ingress.*|egressDeny|source)$/.test(key))
+    return []
+  return Object.entries(value).flatMap(([name, inner]) => egressRanges(inner, name))
+}
+
 /** The `kubernetes` Service is about to route to every master. */
-export function policyProblems(
+export async function policyProblems(
   api: Reader,
   { nodes }: ObservedCluster,
   joining: readonly HostNode[],
 ): Promise<Problem[]> {
-  return collect<NetworkPolicy, Problem>(api, '/apis/networking.k8s.io/v1/networkpolicies', (policy) => {
-    const ranges = (policy.spec?.egress ?? [])
-      .flatMap(({ to = [] }) => to)
-      .flatMap(({ ipBlock }) => ipBlock?.cidr ?? [])
+  function problemsOf(kind: string, policy: KubeObject): Problem[] {
+    const ranges = egressRanges(policy)
     const isAllowed = ({ address }: HostNode): boolean => ranges.some((range) => isInRange(address, range))
     const lacking = joining.filter((node) => !isAllowed(node)).map(({ address }) => address)
     if (lacking.length === 0 || !nodes.filter(isMaster).some(isAllowed)) return []
     const name = fullName(policy)
-    return [
-      warning(
-        name,
-        `NetworkPolicy ${name} lets pods reach an existing master, but not ${lacking.join(', ')}`,
-        'If they use the API, add these addresses first.',
-      ),
-    ]
-  })
+    const message = `${kind} ${name} lets pods reach an existing master, but not ${lacking.join(', ')}`
+    return [warning(name, message, 'If they use the API, add these addresses first.')]
+  }
+  const found = Object.entries(policyPaths).map(([kind, path]) =>
+    collect(api, `/apis/${path}`, (policy: KubeObject) => problemsOf(kind, policy)).catch(
+      (failure: unknown) =>
+        failure instanceof KubeApiError && failure.status === 404 ? [] : Promise.reject(failure),
+    ),
+  )
+  return (await Promise.all(found)).flat()
 }
-
-/** A pod with a local volume can run nowhere else. */
-export const volumeProblems = (api: Reader, tainted: readonly string[]): Promise<Problem[]> =>
-  collect<PersistentVolume, Problem>(api, '/api/v1/persistentvolumes', (volume) => {
-    if (isExpiring(volume)) return []
-    const { spec } = volume
-    const terms = spec?.nodeAffinity?.required?.nodeSelectorTerms ?? []
-    const places = terms
-      .flatMap(({ matchExpressions = [] }) => matchExpressions)
-      .flatMap(({ values = [] }) => values)
-    if (!spec?.claimRef || places.length === 0 || !places.every((place) => tainted.includes(place))) return []
-    const name = `${spec.claimRef.namespace}/${spec.claimRef.name}`
-    return [
-      warning(
-        name,
-        `PVC ${name} has its data on ${places.join(', ')}, which will get the control-plane taint`,
-        'Add a toleration to its pods, remove the taint afterwards, or choose another master.',
-      ),
-    ]
-  })

@@ -52,5 +52,5 @@ const steps: Record<
   'restore-hosts': restoreHosts,
 }
 
-export const changeHosts = (context: StepContext, { action, nodes }: ChangeHosts): Promise<void> =>
-  steps[action](context, nodes)
+export const changeHosts = (context: StepContext, { action, nodes, taints }: ChangeHosts): Promise<void> =>
+  steps[action]({ ...context, taints }, nodes)

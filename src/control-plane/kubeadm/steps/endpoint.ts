@@ -11,6 +11,7 @@ import {
   turns,
 } from '../../../core/plan/api-route.ts'
 import type { HostNode } from '../../../core/plan/host-node.ts'
+import { forgetsReadiness } from '../../../core/plan/host-node.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import type { Pod } from '../../../kube/api/objects.ts'
 import {
@@ -23,7 +24,7 @@ import { masterPortFor, startGateway, stopGateway } from '../balancer/gateway.ts
 import { urlOf } from '../observe/endpoint-choice.ts'
 import { configMapPath, type ObservedCluster } from '../observe/observe.ts'
 import { checkBalancer, startBalancer, stopBalancer } from './balancer.ts'
-import { forgetsReadiness, pointKubelet, restartKubelet } from './kubelet.ts'
+import { pointKubelet, restartKubelet } from './kubelet.ts'
 import { restartDaemonSetPods } from './restart-daemonsets.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext } from './step-context.ts'
 

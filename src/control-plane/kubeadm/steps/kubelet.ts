@@ -1,10 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { until, untilClear } from '../../../base/until.ts'
-import type { HostNode } from '../../../core/plan/host-node.ts'
+import { forgetsReadiness } from '../../../core/plan/host-node.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { isReady, type Pod } from '../../../kube/api/objects.ts'
 import { kubeconfigs } from '../../../kube/kubeadm/paths.ts'
-import { compareVersions } from '../../../spec/kubernetes-version.ts'
 import type { ConnectedNode, StepContext } from './step-context.ts'
 
 export const restartKubelet = (context: StepContext, one: ConnectedNode): Promise<void> =>
@@ -26,10 +25,6 @@ export function pointKubelet(
 /** kubelet reports its first pod statuses within this time of renewing its lease. */
 const reportsWithinMs = 5_000
 const waitOptions = { timeoutMs: 3 * 60_000, everyMs: 500 }
-
-/** Before 1.35, a restarted kubelet marks pods not ready until their next probe (kubernetes/kubernetes#100277). */
-export const forgetsReadiness = ({ notReady, versions }: HostNode): boolean =>
-  !notReady && compareVersions(versions?.[0] ?? '', '1.35.0') < 0
 
 /**
  * Waits until such pods are ready again, so that a Service does not lose endpoints on several nodes together. A pod may

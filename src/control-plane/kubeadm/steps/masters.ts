@@ -60,13 +60,16 @@ export async function prepareMasters(context: StepContext, names: readonly strin
   await Promise.all(joining.map(({ host, input }) => agents.run(host, 'prepare-master', { ...input, keys })))
 }
 
+const getsTaint = ({ taints, wanted }: StepContext, { nodes }: ObservedCluster, node: HostNode): boolean =>
+  taints === undefined ? taintsNewMasters(nodes, wanted) : taints || !!node.isTainted
+
 /** Gives spares all that a master has, except an etcd member. They hold the cluster keys, so they get the taint too. */
 export async function prepareSpares(context: StepContext, names: readonly string[]): Promise<void> {
   await prepareMasters(context, names)
   const observed = await context.observe()
   for (const spare of nodesNamed(context, observed, names)) {
     const { name } = spare.node
-    const isTainted = taintsNewMasters(observed.nodes, context.wanted)
+    const isTainted = getsTaint(context, observed, spare.node)
     await markNode(await context.api(), name, { isMaster: false, isTainted })
     const manifests = await copyFromMaster(context, observed, spare, `${name}=${peerUrl(spare.node)}`)
     await context.agents.run(spare.host, 'keep-spare-manifests', { manifests })
@@ -177,7 +180,7 @@ async function startMaster(
   if (isRouted) await restartKubeProxy(api, node.name)
   await markNode(api, node.name, {
     isMaster: true,
-    isTainted: taintsNewMasters(observed.nodes, context.wanted),
+    isTainted: getsTaint(context, observed, node),
   })
   // Without a pod network, no node is ready.
   if (node.notReady) return

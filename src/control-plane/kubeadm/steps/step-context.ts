@@ -17,6 +17,8 @@ export interface StepContext extends Access, Software<Host> {
   cluster: ClusterSpec
   /** The masters that the cluster will have. Outside a plan they are the declared ones, even after a failover. */
   wanted: readonly string[]
+  /** See `ChangeHosts`. */
+  taints?: boolean | undefined
   agents: Agents
   store: StateStore
   drain: DrainSettings

@@ -1,15 +1,15 @@
 import { InvalidInputError } from '../../../base/errors.ts'
+import { type ApplicationFacts, zoneLabel } from '../../../kube/scheduling/read.ts'
+import { cached, type Replica } from '../../../kube/scheduling/replica.ts'
+import { indexBy, type Snapshot, snapshotOf } from '../../../kube/scheduling/snapshot.ts'
+import { type Workload, workloadsOf } from '../../../kube/scheduling/workloads.ts'
 import { counted, orList } from '../../../spec/nearest.ts'
 import type { Facts } from '../facts.ts'
 import { type Finding, someOf } from '../finding.ts'
 import type { Layout } from '../layout.ts'
 import type { Application, Applications, Outage } from './outcome.ts'
-import { type ApplicationFacts, zoneLabel } from './read.ts'
 import { noWorkerLeft, type Recovery, recoveryFrom, severityOf } from './recovery.ts'
 import { remedyFor, remedyWhileDown } from './remedy.ts'
-import { cached, type Replica } from './replica.ts'
-import { indexBy, type Snapshot, snapshotOf } from './snapshot.ts'
-import { type Workload, workloadsOf } from './workloads.ts'
 
 interface Simulated {
   facts: Facts
@@ -49,7 +49,7 @@ export function applicationsOf(
       'Check --namespace against `kubectl get namespaces`.',
     )
   const snapshot = snapshotOf({ ...read, unseen })
-  const all = workloadsOf(snapshot, cluster.facts)
+  const all = workloadsOf(snapshot, cluster.facts.callees)
   const workloads = all.filter((one) =>
     namespaces.length > 0 ? namespaces.includes(one.namespace) : !isPlatform(one),
   )

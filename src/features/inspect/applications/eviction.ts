@@ -1,23 +1,8 @@
-import type { Taint } from '../../../kube/api/objects.ts'
-import { tolerates } from '../../../kube/drain/pods.ts'
+import { zoneLabel } from '../../../kube/scheduling/read.ts'
+import type { NodeInfo } from '../../../kube/scheduling/snapshot.ts'
 import { type Facts, flagOf } from '../facts.ts'
-import { zoneLabel } from './read.ts'
-import type { Replica } from './replica.ts'
-import type { NodeInfo } from './snapshot.ts'
 
 /* When pods leave an unreachable node. Source: pkg/controller/nodelifecycle and tainteviction in Kubernetes 1.37. */
-
-export const unreachable = (effect: Taint['effect']): Taint => ({
-  key: 'node.kubernetes.io/unreachable',
-  effect,
-})
-const defaultTolerationSeconds = 300
-
-/** The first matching toleration decides. Infinity if the pod is never evicted. */
-export function tolerationSeconds({ rules }: Replica): number {
-  const first = rules.tolerations.find((one) => tolerates([one], unreachable('NoExecute')))
-  return first ? Math.max(0, first.tolerationSeconds ?? Infinity) : defaultTolerationSeconds
-}
 
 const secondsPer: Record<string, number> = { ms: 0.001, s: 1, m: 60, h: 3600 }
 

@@ -1,14 +1,20 @@
 import { tolerates } from '../../../kube/drain/pods.ts'
+import {
+  type FilterName,
+  type Loss,
+  rejections,
+  tolerationSeconds,
+  unreachable,
+} from '../../../kube/scheduling/filters.ts'
+import { workloadKey } from '../../../kube/scheduling/read.ts'
+import { cached, type Replica } from '../../../kube/scheduling/replica.ts'
+import { combine, type Resources } from '../../../kube/scheduling/resources.ts'
+import { type Placement, type Scheduler, schedulerFor } from '../../../kube/scheduling/schedule.ts'
+import type { NodeInfo, Snapshot } from '../../../kube/scheduling/snapshot.ts'
 import type { Facts } from '../facts.ts'
 import type { Finding } from '../finding.ts'
-import { taintSeconds, tolerationSeconds, unreachable } from './eviction.ts'
-import type { FilterName, Loss } from './filters.ts'
+import { taintSeconds } from './eviction.ts'
 import type { ComesBack, Outage } from './outcome.ts'
-import { workloadKey } from './read.ts'
-import { cached, type Replica } from './replica.ts'
-import { combine, type Resources } from './resources.ts'
-import { type Placement, type Scheduler, schedulerFor } from './schedule.ts'
-import type { NodeInfo, Snapshot } from './snapshot.ts'
 
 export interface Recovery extends Pick<Outage, 'comesBack' | 'seconds' | 'outlook'> {
   /** Selects the remedy. */
@@ -29,17 +35,6 @@ const unknown = (reason: string): Recovery => ({
 })
 export const noControlPlane = cannotStart('the control plane stops too', 'cluster')
 export const noWorkerLeft = cannotStart('no worker remains', 'cluster')
-
-const rejections = (kind: Loss['kind']): Record<FilterName, string> => ({
-  volume: kind === 'zone' ? 'its volume is in that zone' : 'no other node can reach its volume',
-  selector: 'no other node matches its node selector or affinity',
-  taints: 'the other suitable nodes are cordoned or tainted',
-  ports: 'its host port is in use on the other nodes',
-  affinity: 'its pod affinity matches no other node',
-  'anti-affinity': 'pod anti-affinity rules out the other nodes',
-  spread: 'its topology spread constraint rules out the other nodes',
-  resources: 'no suitable node has room for its requests',
-})
 
 export const builtIn = ['Deployment', 'ReplicaSet', 'ReplicationController', 'StatefulSet']
 

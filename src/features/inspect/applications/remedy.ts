@@ -1,10 +1,10 @@
 import { quote } from '../../../base/exec/ssh-command.ts'
+import { hostnameLabel, zoneLabel } from '../../../kube/scheduling/read.ts'
+import { acceptAnnotation, type Replica } from '../../../kube/scheduling/replica.ts'
+import type { Snapshot } from '../../../kube/scheduling/snapshot.ts'
+import type { Workload } from '../../../kube/scheduling/workloads.ts'
 import type { Application, Outage } from './outcome.ts'
-import { hostnameLabel, zoneLabel } from './read.ts'
 import { builtIn, noWorkerLeft, type Recovery } from './recovery.ts'
-import { acceptAnnotation, type Replica } from './replica.ts'
-import type { Snapshot } from './snapshot.ts'
-import type { Workload } from './workloads.ts'
 
 type Remedy = Pick<Application, 'remedy' | 'commands'>
 

@@ -1,5 +1,4 @@
-import { smokeTestLabel } from '../../../kube/smoke-test/objects.ts'
-import type { Facts } from '../facts.ts'
+import { smokeTestLabel } from '../smoke-test/objects.ts'
 import { type Controller, workloadKey } from './read.ts'
 import { cached, type Replica } from './replica.ts'
 import { indexBy, type Snapshot } from './snapshot.ts'
@@ -24,7 +23,10 @@ const isIgnored = ({ namespace, labels }: Replica): boolean =>
   smokeTestLabel in labels || (namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns')
 
 /** Groups pods by controller. Leaves out Jobs, node agents, and what the cluster's own checks report. Pure. */
-export function workloadsOf(snapshot: Snapshot, { callees }: Facts): Workload[] {
+export function workloadsOf(
+  snapshot: Snapshot,
+  callees: readonly { service?: string | undefined }[] = [],
+): Workload[] {
   const all = new Map<string, Workload>()
   const named = (namespace: string, { kind, name }: Replica['owner']) => {
     const key = workloadKey(namespace, { kind, name })

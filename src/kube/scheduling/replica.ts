@@ -1,4 +1,4 @@
-import { isReady, type Pod, type PodSpec } from '../../../kube/api/objects.ts'
+import { isReady, type Pod, type PodSpec } from '../api/objects.ts'
 import { requestsOf } from './resources.ts'
 
 export const acceptAnnotation = 'holdfast.dev/accept-outage'
@@ -84,6 +84,8 @@ function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
     /** With a grace period, an evicted pod stays Terminating until its kubelet responds. */
     hasGracePeriod: spec.terminationGracePeriodSeconds !== 0,
     hasHostPath: writes('hostPath'),
+    hasEmptyDir: writes('emptyDir'),
+    hasReadinessProbe: containers.some(({ readinessProbe }) => readinessProbe),
     hasScratchVolume: writes('emptyDir', 'ephemeral'),
     hasData:
       writes('persistentVolumeClaim', 'nfs', 'cephfs', 'azureFile', ...diskTypes) ||

@@ -1,5 +1,5 @@
-import { tolerates } from '../../../kube/drain/pods.ts'
-import { tolerationSeconds } from './eviction.ts'
+import type { Taint } from '../api/objects.ts'
+import { tolerates } from '../drain/pods.ts'
 import type { Volume } from './read.ts'
 import type { Replica, Rules } from './replica.ts'
 import { hasLabels, type NodeInfo, type Snapshot } from './snapshot.ts'
@@ -23,6 +23,17 @@ export type FilterName =
   | 'anti-affinity'
   | 'spread'
   | 'resources'
+
+export const rejections = (kind: Loss['kind']): Record<FilterName, string> => ({
+  volume: kind === 'zone' ? 'its volume is in that zone' : 'no other node can reach its volume',
+  selector: 'no other node matches its node selector or affinity',
+  taints: 'the other suitable nodes are cordoned or tainted',
+  ports: 'its host port is in use on the other nodes',
+  affinity: 'its pod affinity matches no other node',
+  'anti-affinity': 'pod anti-affinity rules out the other nodes',
+  spread: 'its topology spread constraint rules out the other nodes',
+  resources: 'no suitable node has room for its requests',
+})
 
 export interface Filter {
   name: FilterName
@@ -75,6 +86,18 @@ export function nodeFilters(pod: Replica, snapshot: Snapshot): Filter[] {
     { name: 'selector', passes: (node) => isSelected(pod.rules, node) },
     { name: 'taints', passes: (node) => isTolerated(pod.rules, node) },
   ]
+}
+
+export const unreachable = (effect: Taint['effect']): Taint => ({
+  key: 'node.kubernetes.io/unreachable',
+  effect,
+})
+const defaultTolerationSeconds = 300
+
+/** The first matching toleration decides. Infinity if the pod is never evicted. */
+export function tolerationSeconds({ rules }: Replica): number {
+  const first = rules.tolerations.find((one) => tolerates([one], unreachable('NoExecute')))
+  return first ? Math.max(0, first.tolerationSeconds ?? Infinity) : defaultTolerationSeconds
 }
 
 export const isEvicted = (pod: Replica, { lost, isFenced }: Loss): boolean =>

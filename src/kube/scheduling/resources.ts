@@ -1,4 +1,4 @@
-import type { PodSpec } from '../../../kube/api/objects.ts'
+import type { PodSpec } from '../api/objects.ts'
 
 /** By resource name. CPU is in millicores, so that sums are exact. */
 export type Resources = Record<string, number>

@@ -1,4 +1,4 @@
-import { type LabelSelector, matches } from '../../../kube/api/label-selector.ts'
+import { type LabelSelector, matches } from '../api/label-selector.ts'
 import { type ApplicationFacts, type Volume, workloadKey } from './read.ts'
 import { cached, type Labels, type Replica, type Rules } from './replica.ts'
 import { combine, type Resources } from './resources.ts'
