@@ -98,7 +98,7 @@ export function lostMemberProblems({ nodes, version }: Versioned, wanted: string
 }
 
 /** How many minor versions a kubelet may lag the apiserver (https://kubernetes.io/releases/version-skew-policy/). */
-const largestLag = 3
+const largestLag = (kubelet: string): number => (compareVersions(kubelet, '1.25.0') < 0 ? 2 : 3)
 
 /** Kubelets that are newer than the apiserver, or that an upgrade to `wanted` would leave too far behind. */
 export function skewProblems({ nodes, version }: Versioned, wanted?: string): Problem[] {
@@ -111,7 +111,7 @@ export function skewProblems({ nodes, version }: Versioned, wanted?: string): Pr
       message: `kubelet ${kubelet} on ${name} is ${what}`,
       remedy,
     })
-    if (wanted && minor(wanted) - minor(kubelet) > largestLag)
+    if (wanted && minor(wanted) - minor(kubelet) > largestLag(kubelet))
       return problem('error', `too old for Kubernetes ${wanted}`, 'Upgrade or remove this node first.')
     if (minor(kubelet) <= minor(version)) return []
     const what = `newer than the apiserver ${version}, which Kubernetes does not support`

@@ -39,7 +39,6 @@ export const tlsFlags = (pkiDir: string): string[] => [
   `--peer-trusted-ca-file=${pkiDir}/ca.crt`,
   `--peer-cert-file=${pkiDir}/peer.crt`,
   `--peer-key-file=${pkiDir}/peer.key`,
-  `--cipher-suites=${cipherSuites.join(',')}`,
 ]
 
 /** The command line for one etcd member. fsync stays on. docs/reference/kubeadm.md explains each choice. */
@@ -62,6 +61,7 @@ export function memberFlags(member: MemberFlags): string[] {
     `--initial-cluster-token=${member.token}`,
     `--listen-metrics-urls=http://127.0.0.1:${port.metrics}`,
     ...tlsFlags(member.pkiDir),
+    `--cipher-suites=${cipherSuites.join(',')}`,
     // Peers are authenticated by a CA that signs only master certificates, and the dialling side verifies the SANs. The
     // accepting side would do a reverse lookup, which fails until a peer's new address has propagated everywhere.
     '--peer-skip-client-san-verification=true',

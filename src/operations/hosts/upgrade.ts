@@ -8,6 +8,8 @@ import { isConvertible, isUntested, untestedMessage } from '../../control-plane/
 import { observeHosts } from '../../control-plane/kubeadm/observe/hosts.ts'
 import { type Installation, readInstallation } from '../../control-plane/kubeadm/observe/installation.ts'
 import type { ObservedCluster } from '../../control-plane/kubeadm/observe/observe.ts'
+import { unfinishedNodes } from '../../control-plane/kubeadm/plan/upgrade.ts'
+import { nodesIn } from '../../core/plan/convert.ts'
 import { planUpgrade, upgradeRoute } from '../../core/plan/upgrade-hosts.ts'
 import { withVersion } from '../../spec/change.ts'
 import { compareVersions, minorOf, withoutV } from '../../spec/kubernetes-version.ts'
@@ -53,10 +55,18 @@ export async function upgradeHosts(
   options: UpgradeOptions,
 ): Promise<ShownChange> {
   const version = withoutV(wanted)
+  if (!/^1\.\d{2}\.\d+(-[\w.]+)?$/.test(version))
+    throw new InvalidInputError(
+      `"${wanted}" is not a complete Kubernetes version`,
+      [],
+      `Use one such as ${kubernetes.defaultVersion}.`,
+    )
   if (isUntested(version) && !options.force)
     throw new InvalidInputError(untestedMessage(version), [], 'Use a newer Holdfast release, or add --force.')
   const first = await observe(operation, name, options)
-  const route = first.observed ? upgradeRoute(first.observed, version) : [version]
+  const route = first.observed
+    ? [...(await unfinishedVersion(first, version)), ...upgradeRoute(first.observed, version)]
+    : [version]
   const notes =
     route.length > 1
       ? [
@@ -86,7 +96,21 @@ export async function upgradeHosts(
   return done
 }
 
-/** @param next a minor version such as `1.30`, unless it is the last */
+/** The masters' version, if workers are still to follow it and have its kubeadm. The masters wait for those. */
+async function unfinishedVersion({ cluster, observed }: Upgrading, wanted: string): Promise<string[]> {
+  if (!observed || compareVersions(minorOf(wanted), minorOf(observed.version)) <= 0) return []
+  const { version } = observed
+  if (upgradeRoute(observed, wanted)[0] === minorOf(version)) return []
+  const due = nodesIn(planUpgrade(observed, version, unfinishedNodes(observed)), 'upgrade-node')
+  const found = await mapLimit(due, hostsAtOnce, async (name) =>
+    readInstallation(await cluster.cloud.host(name)),
+  )
+  return found.some(({ isOwn, programs }) => isOwn || minorOf(programs.kubeadm ?? '') === minorOf(version))
+    ? [version]
+    : []
+}
+
+/** @param next a version, or a minor version such as `1.30` */
 async function upgradeTo(upgrading: Upgrading, next: string, isLast: boolean): Promise<ShownChange> {
   const { operation, cluster, observed, options } = upgrading
   const { name } = cluster
@@ -94,7 +118,8 @@ async function upgradeTo(upgrading: Upgrading, next: string, isLast: boolean): P
   const backsUp =
     options.backsUp && !!observed && compareVersions(minorOf(observed.version), minorOf(next)) < 0
   const notes = backsUp ? ['etcd is backed up first.'] : []
-  const found = isLast && !options.installsKubeadm ? next : await provideKubeadm(upgrading, next, isLast)
+  const isKnown = isLast ? !options.installsKubeadm : next !== minorOf(next)
+  const found = isKnown ? next : await provideKubeadm(upgrading, next, isLast)
   if (typeof found !== 'string') {
     if (options.apply) throwOnProblems(found.problems, `${name} cannot be upgraded to ${next} yet`)
     const steps = observed ? planUpgrade(observed, next) : []

@@ -1,6 +1,22 @@
 import { expect, test, vi } from 'vitest'
-import { pullWithEtcdFallback } from '../../../src/control-plane/kubeadm/steps/pull-images.ts'
+import { pullImagesOn, pullWithEtcdFallback } from '../../../src/control-plane/kubeadm/steps/pull-images.ts'
 import { configurationWith } from './seen.ts'
+
+test.each([
+  ['v1.25.3', 'registry.k8s.io'],
+  ['v1.24.17', 'k8s.gcr.io'],
+])(
+  'a cluster on the old registry pulls %s from %s, as kubeadm will',
+  async (kubernetesVersion, imageRepository) => {
+    const requests = []
+    const agents = { run: async (_host, _task, request) => requests.push(request) }
+    const context = { agents, cluster: { spec: { api: {} } }, progress() {} }
+
+    await pullImagesOn(context, {}, { isMaster: true }, { imageRepository: 'k8s.gcr.io', kubernetesVersion })
+
+    expect(requests).toMatchObject([{ configuration: { imageRepository } }])
+  },
+)
 
 const local = { dataDir: '/data', imageTag: '3.7.4-0' }
 

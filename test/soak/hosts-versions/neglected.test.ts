@@ -81,11 +81,12 @@ test('it goes through each version with a backup, and stops before the one that 
 }, async () => {
   const command = [...upgrade, '--install-kubeadm', '--yes']
 
-  await bed.killAt(command, 'restarting kubelet')
+  await bed.killAt(command, 'node host-c')
   const { code, said } = await start(command)
 
   console.log(said)
   expect(code, said).toBe(2)
+  expect(said).toContain('to 1.30.3 (1 of 3)')
   expect(said).toMatch(/Kubernetes 1.32 removes this API.* batch-jobs \(kubectl-create\)/)
   expect((await kubectl(host('a'), 'get', 'nodes')).match(/ Ready .*v1.31.4/g)).toHaveLength(4)
   const backups = JSON.parse(await run(['backup', 'list', 'shop', '--output=json']))

@@ -21,6 +21,7 @@ import { recoveryKey, recoveryRecordFormat } from '../host/healing-records.ts'
 import { manifestsFolder, recoverySnapshot } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
+import { withTaints } from '../plan/taints.ts'
 import { changeHosts } from '../steps/change-hosts.ts'
 import { compareData } from '../steps/members.ts'
 import { type StepContext, untilReady } from '../steps/step-context.ts'
@@ -268,7 +269,12 @@ const completeMasters = ({ context, report, survivors }: Rebuilding): Promise<vo
       return wiped.length > 0 ? context.observe() : now
     }, starting)
     const isConverted = observed.nodes.some(({ targets, isGuarded }) => targets.length > 0 || isGuarded)
-    const steps = isConverted ? planConversion(observed, wanted, context.cluster.spec.balancer) : []
+    const planned = isConverted ? planConversion(observed, wanted, context.cluster.spec.balancer) : []
+    const { steps, problems } = await withTaints(context, observed, planned, {
+      wanted,
+      isRequested: undefined,
+    })
+    for (const { message, remedy } of problems) warn(report, `${message}. ${remedy}`)
     for (const next of steps) {
       progress(next.where)
       await changeHosts({ ...context, wanted, progress }, next)

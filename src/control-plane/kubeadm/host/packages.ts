@@ -5,7 +5,7 @@ import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
 
 export type PackageManager = 'apt' | 'dnf'
 
-/** Kubernetes packages at one version, such as `1.37.3`. */
+/** Kubernetes packages at one version, such as `1.37.3`, or the newest of `1.37.*`. */
 export interface WantedPackages {
   manager: PackageManager
   names: readonly string[]
@@ -64,6 +64,9 @@ function switchRepository(
   return newest && [`sed -Ei '/cri-?o/!s,/v${newest.minor}/,/v${minorOf(version)}/,g' ${quote(newest.file)}`]
 }
 
+/** apt takes only a final `*` as a wildcard. */
+const aptPattern = (version: string): string => (version.endsWith('*') ? version : `${version}-*`)
+
 /**
  * Tells the administrator how to install these packages without restarting anything.
  * @param repositories the output of `listRepositories`
@@ -71,7 +74,7 @@ function switchRepository(
 export function installAdvice(wanted: WantedPackages, repositories: readonly string[]): string {
   const { manager, names, version } = wanted
   const exact = names
-    .map((name) => (manager === 'apt' ? `${name}='${version}-*'` : `${name}-${version}`))
+    .map((name) => (manager === 'apt' ? `${name}='${aptPattern(version)}'` : `${name}-${version}`))
     .join(' ')
   const install =
     manager === 'apt'
@@ -86,8 +89,15 @@ export function installAdvice(wanted: WantedPackages, repositories: readonly str
 
 const installCommand = ({ manager, names, version }: WantedPackages): [string, ...string[]] =>
   manager === 'apt'
-    ? [...apt, ...names.map((name) => `${name}=${version}-*`)]
+    ? [...apt, ...names.map((name) => `${name}=${aptPattern(version)}`)]
     : [...dnf, ...names.map((name) => `${name}-${version}`)]
+
+/** A repository's URL may contain a password. */
+function lastErrors(error: unknown): string {
+  const stderr = error instanceof HostCommandError ? error.stderr.trim() : ''
+  const lines = stderr.split('\n').filter((line) => !line.includes('versionlock'))
+  return (lines.slice(-3).join(' ') || messageOf(error)).replaceAll(/\/\/[^/@\s]+@/g, '//')
+}
 
 /**
  * Downloads the packages and their dependencies into the package manager's cache. Installs nothing.
@@ -99,14 +109,7 @@ export async function downloadPackages(host: Host, wanted: WantedPackages): Prom
     await host.run([...installCommand(wanted), only], { env, timeoutMs })
     return undefined
   } catch (error) {
-    const stderr = error instanceof HostCommandError ? error.stderr.trim() : ''
-    return (
-      stderr
-        .split('\n')
-        .filter((line) => !line.includes('versionlock'))
-        .slice(-3)
-        .join(' ') || messageOf(error)
-    )
+    return lastErrors(error)
   }
 }
 
@@ -131,15 +134,23 @@ export async function installKubeadm(
 ): Promise<void> {
   for (const command of switchRepository(wanted, repositories) ?? []) await host.run(['sh', '-c', command])
   // This also fails for an unrelated repository that is gone.
-  if (wanted.manager === 'apt') await host.run(['apt-get', 'update'], { env, timeoutMs }).catch(() => {})
+  const ofUpdate =
+    wanted.manager === 'apt'
+      ? await host
+          .run(['apt-get', 'update', '--option=APT::Update::Error-Mode=any'], { env, timeoutMs })
+          .then(() => '', lastErrors)
+      : ''
   const held = await heldPackages(host, wanted.manager)
   await installPackages(host, wanted)
     .catch((cause: unknown) => {
+      const said = `${lastErrors(cause)} ${ofUpdate}`.trim()
       throw new HoldfastError(
         'host-command-failed',
-        `Cannot install kubeadm ${wanted.version} on ${host.name}: ${cause instanceof HostCommandError ? cause.stderr.trim().split('\n').slice(-3).join(' ') : messageOf(cause)}`,
+        `Cannot install kubeadm ${wanted.version} on ${host.name}: ${said}`,
         {
-          remedy: `Give it a package repository for Kubernetes ${minorOf(wanted.version)}, then rerun the command.`,
+          remedy: /EXPKEYSIG|not signed/.test(said)
+            ? "Replace the repository's signing key with the Release.key of a supported Kubernetes version, then rerun the command."
+            : `Give it a package repository for Kubernetes ${minorOf(wanted.version)}, then rerun the command.`,
           cause,
         },
       )

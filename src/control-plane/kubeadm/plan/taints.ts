@@ -66,7 +66,7 @@ export async function withTaints(
     : warning(
         'masters',
         `${hosts} will not get the control plane taint. With it, ${why}`,
-        "Pods there that mount host paths can read the cluster's keys. To taint anyway, use `holdfast host convert` with --taint.",
+        `Pods there that mount host paths can read the cluster's keys. To taint anyway, add --taint to \`host convert\`, or later run \`kubectl taint nodes ${names.join(' ')} ${masterLabel}:NoSchedule\`.`,
       )
   return { steps: decided, problems: [problem] }
 }

@@ -223,7 +223,7 @@ export function outdatedPackages(
   return manager && names.length > 0 ? { manager, names, version } : undefined
 }
 
-const unfinishedNodes = ({ facts }: Pick<ObservedCluster, 'facts'>): string[] =>
+export const unfinishedNodes = ({ facts }: Pick<ObservedCluster, 'facts'>): string[] =>
   [...facts].flatMap(([name, { files }]) =>
     files.some((file) => file.startsWith(`${upgradeFolder}/`)) ? name : [],
   )

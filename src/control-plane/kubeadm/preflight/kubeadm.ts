@@ -20,7 +20,7 @@ exit $code`
 const timeoutMs = 3 * 60_000
 
 /** kubeadm would stop at these, although the cluster works with them. They are shown as warnings. */
-export const tolerated = ['SystemVerification', 'CoreDNSUnsupportedPlugins', 'CoreDNSMigration']
+const tolerated = ['SystemVerification', 'CoreDNSUnsupportedPlugins', 'CoreDNSMigration']
 
 /** `hostProblems` covers these checks, for the role that the host gets. */
 const examined =

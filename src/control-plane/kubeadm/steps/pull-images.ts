@@ -1,8 +1,11 @@
 import { succeeds } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import type { ClusterConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
+import { minorOf } from '../../../spec/kubernetes-version.ts'
 import { hasOwnBinaries } from '../observe/installation.ts'
 import type { StepContext } from './step-context.ts'
+
+const registry = 'registry.k8s.io'
 
 /** Pre-pulls the images for kubeadm's pods, so that a registry outage cannot stop a change halfway. */
 export async function pullImagesOn(
@@ -11,10 +14,13 @@ export async function pullImagesOn(
   { name, address, isMaster }: { name: string; address: string; isMaster: boolean },
   configuration: ClusterConfiguration & { imageRepository?: string },
 ): Promise<void> {
-  const { imageRepository = 'registry.k8s.io', kubernetesVersion } = configuration
+  const { imageRepository: stored = registry, kubernetesVersion } = configuration
+  // These versions of kubeadm leave the old registry during an upgrade, and use the wrong path for CoreDNS in it.
+  const isMigrated = stored === 'k8s.gcr.io' && ['1.25', '1.26'].includes(minorOf(kubernetesVersion))
+  const imageRepository = isMigrated ? registry : stored
   progress(`pulling images on ${name}`)
   await agents.run(host, 'pull-images', {
-    configuration,
+    configuration: { ...configuration, ...(isMigrated && { imageRepository }) },
     identity: { name, address, port: cluster.spec.api.port },
     ...(isMaster ? {} : { images: [`${imageRepository}/kube-proxy:${kubernetesVersion}`] }),
   })

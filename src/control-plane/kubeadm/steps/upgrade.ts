@@ -26,7 +26,7 @@ import { hasOwnBinaries, type Installation, ownFolder, readInstallation } from '
 import type { ObservedCluster } from '../observe/observe.ts'
 import { outdatedPackages, withEtcdImage } from '../plan/upgrade.ts'
 import { phasesToSkip, readAddons } from '../preflight/addon-drift.ts'
-import { hasUpgradePhases, tolerated } from '../preflight/kubeadm.ts'
+import { hasUpgradePhases } from '../preflight/kubeadm.ts'
 import { drain, uncordonHosts } from './drain.ts'
 import { writeConfiguration } from './endpoint.ts'
 import { installAddons } from './install-addons.ts'
@@ -80,7 +80,7 @@ async function upgradeNode(
   // The plan has run the preflight, if kubeadm can run it alone. Its test Job needs a node for pods, and a pod network.
   const phases = hasUpgradePhases(version)
     ? `--skip-phases=${['preflight', ...phasesToSkip(addons, kept)]}`
-    : `--ignore-preflight-errors=${[...tolerated, 'CreateJob']}`
+    : '--ignore-preflight-errors=SystemVerification,CreateJob'
   const { pods = {}, servers = {} } = observed.facts.get(node.name) ?? {}
   const direct = [
     observed.endpoint.name,

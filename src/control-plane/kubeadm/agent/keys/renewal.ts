@@ -15,7 +15,7 @@ import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { apiPortIn, flagIn, versionIn } from '../../../../kube/kubeadm/static-pod.ts'
 import { compareVersions } from '../../../../spec/kubernetes-version.ts'
 import { verifyPair } from '../../../../state/pki/certificates.ts'
-import { type MasterCertificate, masterCertificates } from '../../host/certificates.ts'
+import { certificateIn, type MasterCertificate, masterCertificates } from '../../host/certificates.ts'
 import { previousCertificates, rotationFile } from '../../host/paths.ts'
 import { replaceText, textOf } from '../files.ts'
 import { kubeadm } from '../master/kubeadm.ts'
@@ -89,6 +89,10 @@ async function draft(one: MasterCertificate): Promise<void> {
   // kubeadm also exits with 0 if it skips a certificate.
   if (textOf(inDraft(one.file)) === read(one.file))
     throw new Error(`kubeadm did not renew it: ${output.trim()}`)
+  // kubeadm 1.29 moves administrators to a group that gets its permissions only in the upgrade to that version.
+  const isOld = compareVersions(ownVersion(), '1.29.0') < 0
+  if (isOld && certificateIn(textOf(inDraft(one.file)))?.subject !== one.certificate.subject)
+    throw new Error(`this kubeadm would change its group. Install kubeadm ${ownVersion()} first`)
 }
 
 /** @param from the path of each file's new content */
