@@ -87,7 +87,12 @@ test('an upgrade names the objects of removed APIs, and only those', async () =>
   const upgrade = ['upgrade', 'cluster', 'shop', '--kubernetes-version=1.25.3']
   expect((await start(upgrade)).said).toContain('needs 1.25.3 first')
   expect((await start(upgrade.with(3, '--kubernetes-version=1.27'))).said).toContain('not a complete')
-  const budget = { apiVersion: 'policy/v1beta1', kind: 'PodDisruptionBudget', metadata: { name: 'web' } }
+  const budget = {
+    apiVersion: 'policy/v1beta1',
+    kind: 'PodDisruptionBudget',
+    metadata: { name: 'web' },
+    spec: { minAvailable: 1 },
+  }
   await host('a').host.writeFile('/root/budget.json', JSON.stringify(budget))
   await kubectl(host('a'), 'create', '--filename=/root/budget.json')
 
