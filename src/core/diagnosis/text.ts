@@ -17,9 +17,16 @@ export const headlineOf = ({ isApiUp, causes: [first] }: Diagnosis): string => {
 
 const isOwnCommand = (command: string): boolean => command.startsWith('holdfast ')
 
-/** @param same the same finding on each host */
-function detailsOf(same: readonly Finding[]): string[] {
-  const [{ evidence, fix }, ...others] = same as [Finding, ...Finding[]]
+/**
+ * @param same the same finding on each host
+ * @param earlier those that are shown before it
+ */
+function detailsOf(same: readonly Finding[], earlier: readonly Finding[] = []): string[] {
+  const [{ evidence, fix: own }, ...others] = same as [Finding, ...Finding[]]
+  // Holdfast's own commands cover all hosts.
+  const isRepeated =
+    own.commands.some(isOwnCommand) && earlier.some((one) => one.fix.commands.join() === own.commands.join())
+  const fix = isRepeated ? { advice: 'The commands above fix this too.', commands: [] } : own
   const hosts = andList(same.map(({ host }) => host))
   const where = fix.commands.every(isOwnCommand) ? 'Run' : `On ${hosts}, run`
   return [
@@ -59,7 +66,10 @@ export function describeDiagnosis(diagnosis: Diagnosis, { absent }: Pick<Facts, 
   return [
     headlineOf(diagnosis),
     ...(first ? detailsOf(first) : []),
-    ...more.flatMap((same) => [`Also, ${same[0]?.problem}.`, ...detailsOf(same)]),
+    ...more.flatMap((same, at) => [
+      `Also, ${same[0]?.problem}.`,
+      ...detailsOf(same, [first ?? [], ...more.slice(0, at)].flat()),
+    ]),
     ...(consequences.length > 0
       ? ['As a result:', ...consequences.map((line) => `  ${capitalized(line)}.`)]
       : []),

@@ -395,6 +395,20 @@ describe('a fix', () => {
     expect(diagnose(facts).causes).toMatchObject([{ id: 'crash', fix: { commands: [] } }])
   })
 
+  test('that covers several causes is printed once', () => {
+    const facts = healthy(3)
+    for (const host of facts.hosts) for (const one of host.certificates) one.validTo = later(host.clock, -1)
+
+    const found = diagnose(facts)
+
+    expect(new Set(found.causes.map(({ id }) => id)).size).toBe(3)
+    expect(
+      describeDiagnosis(found, facts)
+        .join('\n')
+        .match(/holdfast certs renew/g),
+    ).toHaveLength(1)
+  })
+
   test('stops an empty master, and not the others, which have the data', () => {
     const facts = healthy(3)
     facts.hosts[0].etcd.emptySign = 'Forbidden'
