@@ -21,7 +21,7 @@ test('every step of the trial passes', async () => {
   const { checks } = await askJson<{ checks: { name: string; note?: string }[] }>(words)
 
   const steps = checks.filter(({ name }) => name.startsWith('trial-'))
-  expect(steps).toHaveLength(6)
+  expect(steps).toHaveLength(7)
   expect(steps.filter(({ note }) => note)).toEqual([])
 })
 

@@ -91,7 +91,7 @@ test('two trials at once pass on every node and leave nothing; --quick has none'
     expect(
       steps.filter(([, result]) => result.startsWith('yes')),
       JSON.stringify(steps),
-    ).toHaveLength(6)
+    ).toHaveLength(7)
     expect(found['trial-pods']).toContain('4 of 4')
   }
   await nothingIsLeft(30_000)

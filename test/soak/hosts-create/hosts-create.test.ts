@@ -124,7 +124,7 @@ test('the pods of CoreDNS are on two hosts, and every step of the smoke test pas
   const { checks } = JSON.parse(await holdfast('validate', 'cluster', 'farm', '--wait', '1m', '-o', 'json'))
 
   const steps = checks.filter(({ name }) => name.startsWith('trial-'))
-  expect(steps.map(({ note, reason }) => note && reason)).toEqual(Array(6).fill(undefined))
+  expect(steps.map(({ note, reason }) => note && reason)).toEqual(Array(7).fill(undefined))
 })
 
 test('a pod that asks for the ports of etcd does not get them, and is reported', async () => {

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest'
 import { initConfiguration } from '../../../bench/kubeadm-config.ts'
 import { download } from '../../../src/base/exec/remote-files.ts'
 import { cgroupVersion } from '../../../src/clouds/local/machine/cgroup.ts'
+import { readManifests } from '../../../src/control-plane/kubeadm/manifests/read-manifests.ts'
 import { findDamage } from '../../../src/kube/etcd/salvage/damage.ts'
 import { salvage } from '../../../src/kube/etcd/salvage/salvage.ts'
 import { sh } from '../../e2e/support/administrator.ts'
@@ -52,6 +53,25 @@ describe.each([
 
     await untilDiagnosed(master(), `a healthy ${kubernetesVersion}`, [], [])
   })
+
+  // The oldest cannot render etcd's.
+  test.runIf(kubernetesVersion !== '1.24.3')(
+    'its kubeadm renders the manifests for a comparison',
+    async () => {
+      const { name, address, host } = master()
+      const configuration = {
+        apiVersion: 'kubeadm.k8s.io/v1beta3',
+        kind: 'ClusterConfiguration',
+        kubernetesVersion,
+      }
+
+      const pairs = await readManifests(host, configuration, { name, address, port: 6443 })
+
+      expect(pairs.map(({ rendered }) => rendered)).toEqual(
+        Array(4).fill(expect.stringContaining('kind: Pod')),
+      )
+    },
+  )
 
   test.each([
     ['swap is back on', 'swap'],

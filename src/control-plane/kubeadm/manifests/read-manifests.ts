@@ -15,7 +15,7 @@ export interface ManifestPair {
   rendered: string
 }
 
-/** A dry run writes only to KUBEADM_INIT_DRYRUN_DIR. */
+/** A dry run writes only to KUBEADM_INIT_DRYRUN_DIR, or before 1.32 to a new directory in it. */
 const script = `
 set -e
 export KUBEADM_INIT_DRYRUN_DIR="$(mktemp -d)"
@@ -26,7 +26,8 @@ kubeadm init phase control-plane all --dry-run --config configuration >/dev/null
 kubeadm init phase etcd local --dry-run --config configuration >/dev/null
 for name in "$@"; do
   live=/etc/kubernetes/manifests/$name.yaml
-  [ ! -f "$live" ] || echo "$name $(base64 -w0 "$live") $(base64 -w0 "$name.yaml")"
+  rendered=$(base64 -w0 "$(find . -name "$name.yaml")")
+  [ ! -f "$live" ] || echo "$name $(base64 -w0 "$live") $rendered"
 done`
 
 /** Renders the manifests with the master's own kubeadm. Changes nothing. @throws if kubeadm fails. */
