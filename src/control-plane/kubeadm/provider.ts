@@ -122,7 +122,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       })
     },
     async plan(declaration, request) {
-      const [inventory, { steps, problems }] = await Promise.all([
+      const [inventory, { steps, problems, losses }] = await Promise.all([
         cloud.observe(declaration.cluster.metadata.name, { needsWorkers: false }),
         planKubeadm({ store, agents, access }, declaration, request),
       ])
@@ -131,6 +131,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
         inventory,
         steps: withParallelUpgrades(steps, workerBatchSize(workers, request.maxUnavailable)),
         problems,
+        losses,
         isCreated: inventory.machines.length > 0 && nodesIn(steps, 'found-cluster').length === 0,
       }
     },

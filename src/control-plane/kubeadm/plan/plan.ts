@@ -91,7 +91,7 @@ export async function planKubeadm(
   declared: Declaration,
   request: PlanRequest,
   isQuick = request.roles !== 'declared',
-): Promise<{ steps: ConvertStep[]; problems: Problem[] }> {
+): Promise<{ steps: ConvertStep[]; problems: Problem[]; losses?: Problem[] }> {
   const { store, agents, access } = planner
   const { stored, stepsOnly, roles = 'current', spreadsDns, onlyUpgrades } = request
   const { kubernetesVersion: version, hosts = [] } = declared.cluster.spec
@@ -121,7 +121,7 @@ export async function planKubeadm(
     observed && spreadsDns
       ? await access(cluster).readApi((api) => withDnsSpread(api, listed))
       : { steps: listed, problems: [] }
-  // The slow part waits until the plan is final.
+  // A plan from a sample of the workers is repeated if it has steps.
   const tainted =
     observed && !observed.skipped?.size
       ? await withTaints(access(cluster), observed, dns.steps, {
@@ -145,14 +145,15 @@ export async function planKubeadm(
     ...upgrade.problems,
     ...dns.problems,
     ...tainted.problems,
-    ...(observed && !request.errorsOnly
-      ? await disruptionsOf(access(cluster), observed, steps, cluster, request)
-      : []),
     ...(observed && roles === 'current' ? failoverProblems(declared.cluster, cluster, observed) : []),
   ]
   return {
     steps,
     problems: await preflight(access(cluster), store, declaration, observation, { steps, problems }),
+    losses:
+      observed && !request.errorsOnly
+        ? await disruptionsOf(access(cluster), observed, steps, cluster, request)
+        : [],
   }
 }
 
