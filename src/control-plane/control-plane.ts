@@ -80,7 +80,7 @@ export interface MachinePlan {
   isCreated: boolean
   /** The machines that the steps terminate. */
   terminated?: readonly Machine[]
-  /** Warnings about volumes that the steps leave without a worker. */
+  /** Warnings about applications that the steps stop, and volumes that they leave without a worker. */
   losses?: readonly Problem[]
   /** Observed only if the steps terminate machines. */
   health?: Health
