@@ -29,9 +29,10 @@ beforeEach(async () => {
   await store.put(keys.clusterSpec('shop'), writeCluster(cluster))
   const status = { conditions: [{ type: 'Ready', status: 'True' }] }
   const pod = { spec: { nodeName: 'a' }, status }
+  const lists = { pods: [pod, pod], nodes: [{ metadata: { name: 'b' }, status }] }
   const api = {
-    each: async (path, visit) =>
-      (path.includes('/pods') ? [pod, pod] : [{ metadata: { name: 'b' }, status }]).map(visit),
+    each: async (path, visit) => (lists[path.split('?')[0].split('/').at(-1)] ?? []).map(visit),
+    tryGet: async () => undefined,
   }
   const access = () => ({
     observe: async () => seenWith({ nodes: { b: master, d: master } }),
