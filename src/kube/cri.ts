@@ -1,11 +1,9 @@
 import { createConnection } from 'node:net'
 import { messageOf } from '../base/errors.ts'
-import { grpcCall } from '../base/system/grpc.ts'
+import { grpcCall, unimplemented } from '../base/system/grpc.ts'
 import { bytesField, type Message, parseMessage } from './etcd/protobuf.ts'
 
 /** The image service of a container runtime. Source: k8s.io/cri-api, pkg/apis/runtime/v1/api.proto. */
-
-const unimplemented = 12
 
 /** containerd before 1.6 has only v1alpha2, with the same messages. */
 async function callImages(

@@ -10,6 +10,9 @@ export interface GrpcResponse {
   body: Buffer
 }
 
+/** The status for a method that the server lacks. */
+export const unimplemented = 12
+
 /** A message begins with a compression flag and its length. */
 const prefixBytes = 5
 

@@ -8,6 +8,6 @@ const reason =
 
 /** Without that role, every check that reads the API fails in its own words. Pure. */
 export const withLockoutNamed = (results: readonly CheckResult[]): CheckResult[] =>
-  results.map(({ name, title, ...rest }) =>
-    lostRole.test(rest.reason) ? { name, title, ok: false, reason } : { name, title, ...rest },
+  results.map((one) =>
+    lostRole.test(one.reason) ? { name: one.name, title: one.title, ok: false, reason } : one,
   )

@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream'
 import type { SecureContext } from 'node:tls'
 import { messageOf } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
-import { grpcCall } from '../../base/system/grpc.ts'
+import { grpcCall, unimplemented } from '../../base/system/grpc.ts'
 import { ConnectionError, readText, sendRequest } from '../../base/system/http.ts'
 import { within } from '../../base/time-limit.ts'
 import { EtcdError, etcdErrorKind } from './errors.ts'
@@ -33,9 +33,6 @@ export interface EtcdConnection extends EtcdIdentity {
 const connectTimeoutMs = 1_000
 /** A proxy may need several hops to reach the member. */
 const proxiedTimeoutMs = 10_000
-
-/** The gRPC code for a path that the gateway lacks. */
-export const unimplemented = 12
 
 export interface Gateway {
   /** @throws EtcdError */

@@ -1,5 +1,6 @@
+import { unimplemented } from '../../base/system/grpc.ts'
 import { EtcdError } from './errors.ts'
-import { type Gateway, unimplemented } from './gateway.ts'
+import type { Gateway } from './gateway.ts'
 import { numberField, parseMessage } from './protobuf.ts'
 
 export type KvHash = Record<'hash' | 'hashRevision' | 'compactRevision', number>
