@@ -5,7 +5,7 @@ import { binariesRoot } from './debian/binaries.ts'
 import { listTree } from './manifest.ts'
 import { type ImageContent, writeImage } from './oci-image.ts'
 import { fileEntry, type TarEntry, textEntry, withFolders } from './tar.ts'
-import type { ComponentVersions } from './versions.ts'
+import { type ComponentVersions, etcdTags } from './versions.ts'
 
 const registry = 'registry.k8s.io'
 
@@ -38,8 +38,11 @@ export async function writeImages(
 ): Promise<void> {
   const { architecture } = versions
   for (const [name, reference] of Object.entries(imageReferences(versions))) {
+    // A host without a registry must still be able to join or restore the cluster of an earlier release.
+    const formerTags = name === 'etcd' ? etcdTags(versions.etcd).slice(1) : []
+    const aliases = formerTags.map((tag) => `${registry}/etcd:${tag}`)
     await writeImage(
-      { reference, architecture, ...(await imageContent(name, sources)) },
+      { reference, aliases, architecture, ...(await imageContent(name, sources)) },
       join(dir, `${name}.tar`),
     )
   }

@@ -10,6 +10,8 @@ import { type TarEntry, tarSize, textEntry, writeTar } from './tar.ts'
 export interface ImageContent {
   /** Full name with tag: `registry.k8s.io/pause:3.10.2`. */
   readonly reference: string
+  /** More names for the same image. */
+  readonly aliases?: readonly string[]
   readonly architecture: Architecture
   /** Entries of the layer, parents first. */
   readonly layer: readonly TarEntry[]
@@ -55,16 +57,14 @@ export async function writeImage(image: ImageContent, file: string): Promise<voi
   const index = JSON.stringify({
     schemaVersion: 2,
     mediaType: 'application/vnd.oci.image.index.v1+json',
-    manifests: [
-      {
-        ...descriptor('application/vnd.oci.image.manifest.v1+json', manifest),
-        platform: { architecture: image.architecture, os: 'linux' },
-        annotations: {
-          'io.containerd.image.name': image.reference,
-          'org.opencontainers.image.ref.name': image.reference.split(':').at(-1),
-        },
+    manifests: [image.reference, ...(image.aliases ?? [])].map((name) => ({
+      ...descriptor('application/vnd.oci.image.manifest.v1+json', manifest),
+      platform: { architecture: image.architecture, os: 'linux' },
+      annotations: {
+        'io.containerd.image.name': name,
+        'org.opencontainers.image.ref.name': name.split(':').at(-1),
       },
-    ],
+    })),
   })
   const blob = (content: string) => textEntry(`blobs/sha256/${sha256Of(content)}`, content)
   const members: TarEntry[] = [

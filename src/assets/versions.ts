@@ -17,7 +17,7 @@ export interface ComponentVersions {
 
 const common = {
   containerd: '2.3.8',
-  runc: '1.4.4',
+  runc: '1.4.5',
   cni: '1.9.1',
   pause: '3.10.2',
   metricsServer: '0.9.0',
@@ -29,16 +29,23 @@ const common = {
  * (etcd-io/etcd#20418).
  */
 const byMinor: Record<string, Pick<ComponentVersions, 'etcd' | 'coredns'>> = {
-  '1.35': { etcd: '3.6.16', coredns: '1.13.1' },
-  '1.36': { etcd: '3.6.16', coredns: '1.14.2' },
-  '1.37': { etcd: '3.7.4', coredns: '1.14.6' },
+  '1.35': { etcd: '3.6.18', coredns: '1.13.1' },
+  '1.36': { etcd: '3.6.18', coredns: '1.14.2' },
+  '1.37': { etcd: '3.7.5', coredns: '1.14.6' },
 }
+
+/** What earlier releases pinned. Their clusters on hosts, and the backups of those, still name these versions. */
+const formerEtcdVersions = ['3.6.16', '3.7.4']
+
+/** The image tags that Holdfast has used for the minor version of this etcd, starting with its own. */
+export const etcdTags = (etcd: string): string[] =>
+  [etcd, ...formerEtcdVersions.filter((one) => minorOf(one) === minorOf(etcd))].map((one) => `${one}-0`)
 
 /** Bump this when an image's contents change but its components do not, so that caches and buckets are refreshed. */
 export const imageLayout = 5
 
 /** Helm runs on the workstation. */
-export const helmVersion = '4.3.2'
+export const helmVersion = '4.3.3'
 
 /** The agent's Node version, which matches the npm packages in package.json, and the checksums of its binaries. */
 export const machineNode = {

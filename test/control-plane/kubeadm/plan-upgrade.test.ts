@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { HostCommandError } from '../../../src/base/exec/host.ts'
 import { keepingPatch } from '../../../src/control-plane/kubeadm/manifests/kubelet-config.ts'
 import { kubeletFiles } from '../../../src/control-plane/kubeadm/observe/installation.ts'
-import { upgradePlan } from '../../../src/control-plane/kubeadm/plan/upgrade.ts'
+import { etcdImageTag, upgradePlan, withEtcdImage } from '../../../src/control-plane/kubeadm/plan/upgrade.ts'
 import { earlyKubeletProblems } from '../../../src/control-plane/kubeadm/preflight/upgrade.ts'
 import type { ConvertStep } from '../../../src/core/plan/convert.ts'
 import { printed } from './printed.ts'
@@ -328,4 +328,17 @@ test.each([
     upgraded: '',
     problems: expect.stringMatching(new RegExp(`^warning c: c ${what}.*$`)),
   })
+})
+
+test.each([
+  ["today's default", etcdImageTag('1.36.3'), '1.37.3', etcdImageTag('1.37.3')],
+  ["an earlier release's default", '3.6.16-0', '1.37.3', etcdImageTag('1.37.3')],
+  ['that default in a patch upgrade', '3.6.16-0', '1.36.4', '3.6.16-0'],
+  ["an administrator's pin", '3.6.12-0', '1.37.3', '3.6.12-0'],
+])("etcd's image after an upgrade from %s", (_, imageTag, wanted, expected) => {
+  const configuration = configurationWith({ etcd: { local: { imageTag } } })
+
+  const { etcd } = withEtcdImage(seenWith({ version: '1.36.3', configuration }), wanted)
+
+  expect(etcd.local.imageTag).toBe(expected)
 })

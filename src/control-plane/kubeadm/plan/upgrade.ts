@@ -1,4 +1,4 @@
-import { componentVersions } from '../../../assets/versions.ts'
+import { componentVersions, etcdTags } from '../../../assets/versions.ts'
 import { error, type Problem, warning } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
@@ -228,13 +228,14 @@ export const unfinishedNodes = ({ facts }: Pick<ObservedCluster, 'facts'>): stri
     files.some((file) => file.startsWith(`${upgradeFolder}/`)) ? name : [],
   )
 
-/** Bumps an etcd image that is pinned to the old version's default. An administrator's own pin is kept. */
+/** Bumps an etcd image that is pinned to a default of the old version. An administrator's own pin is kept. */
 export function withEtcdImage(
   { configuration, version }: ObservedCluster,
   wanted: string,
 ): ClusterConfiguration {
   const { etcd } = configuration
   const [old, next] = [etcdImageTag(version), etcdImageTag(wanted)]
-  if (!old || !next || old === next || etcd?.local?.imageTag !== old) return configuration
+  if (!old || !next || old === next || !etcd?.local?.imageTag) return configuration
+  if (!etcdTags(componentVersions(version).etcd).includes(etcd.local.imageTag)) return configuration
   return { ...configuration, etcd: { ...etcd, local: { ...etcd.local, imageTag: next } } }
 }
