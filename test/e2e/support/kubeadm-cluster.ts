@@ -24,6 +24,8 @@ export interface Shape {
   masters?: number
   /** Changes each document of a host's configuration. */
   edit?(document: Record<string, unknown>, host: TestHost): void
+  /** Default: routes between the hosts. */
+  installNetwork?(): Promise<void>
 }
 
 /**
@@ -34,7 +36,7 @@ export interface Shape {
  */
 export async function kubeadmCluster(
   hosts: readonly TestHost[],
-  { endpoint, versions, masters = 1, edit }: Shape = {},
+  { endpoint, versions, masters = 1, edit, installNetwork }: Shape = {},
 ): Promise<string> {
   const [master] = hosts
   if (!master) throw new Error('no host for the master')
@@ -60,7 +62,7 @@ export async function kubeadmCluster(
   await kubeadm(master, init, shaped(master, initConfiguration(facts, master.name, master.address)))
   for (const host of hosts.slice(1, masters)) await join(host, 'master')
   await Promise.all(hosts.slice(masters).map((host) => join(host, 'node')))
-  await addPodNetwork(master, hosts)
+  await (installNetwork?.() ?? addPodNetwork(master, hosts))
   const wait = ['wait', '--timeout=180s'] as const
   await kubectl(master, [...wait, '--for=condition=Ready', 'nodes', '--all'])
   const dns = ['--namespace=kube-system', 'deployment/coredns'] as const

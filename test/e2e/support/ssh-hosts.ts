@@ -189,3 +189,10 @@ async function makeKey(home: Home, name: string): Promise<string> {
     await localHost().run(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-C', name, '-f', path])
   return path
 }
+
+/** Loads an image archive into the host's containerd. */
+export async function importImage({ host }: TestHost, archive: string): Promise<void> {
+  await host.upload(archive, '/root/image.tar')
+  const script = 'ctr --namespace=k8s.io images import --local /root/image.tar; rm /root/image.tar'
+  await host.run(['sh', '-ec', script], { timeoutMs: 300_000 })
+}

@@ -5,6 +5,8 @@ import { busyboxArchive, busyboxRecipe } from '../../../src/assets/busybox.ts'
 import { isReady, nodes, targetOf } from '../../e2e/support/client.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { base, smallName } from '../../e2e/support/place.ts'
+import { deployProbe, servicesWork } from '../../e2e/support/probe.ts'
+import { realFile, usesRealImages } from '../../e2e/support/real-images.ts'
 import { declarationText, writeChart } from '../../operations/charts/support.ts'
 import { folderOf, helmBinary } from './support.ts'
 
@@ -39,9 +41,16 @@ afterAll(() => holdfast(['delete', 'cluster', smallName, '--yes']))
 test("a new cluster gets a preset's chart while no node is Ready", async () => {
   await helmBinary()
   const file = join(base, 'preset.yaml')
-  const charts = [{ name: 'flannel', folder: writeChart(join(base, 'network'), { 'network.yaml': network }) }]
+  const folder = usesRealImages
+    ? realFile('flannel')
+    : writeChart(join(base, 'network'), { 'network.yaml': network })
+  const images = usesRealImages
+    ? ['flannel.tar', 'flannel-cni-plugin.tar'].map(realFile)
+    : [busyboxArchive(await folderOf(busyboxRecipe()))]
+  const workers = usesRealImages ? { workers: { size: 1 } } : {}
+  const charts = [{ name: 'flannel', folder }]
   const spec = { egress: 'none', podSecurity: 'baseline', networking: { kind: 'flannel' }, charts }
-  writeFileSync(file, declarationText(spec, {}, smallName))
+  writeFileSync(file, declarationText(spec, workers, smallName))
   await mustRun(['create', '-f', file])
 
   const { steps } = await askJson<{ steps: { action: string }[] }>(['update', 'cluster', smallName, '--yes'])
@@ -49,9 +58,16 @@ test("a new cluster gets a preset's chart while no node is Ready", async () => {
   // Without its image, the network cannot start.
   expect((await holdfast(['validate', 'cluster', smallName, '--quick'])).code).toBe(3)
 
-  await mustRun(['load', 'image', busyboxArchive(await folderOf(busyboxRecipe())), '--name', smallName])
+  for (const image of images) await mustRun(['load', 'image', image, '--name', smallName])
   await mustRun(['up', smallName, '--wait', '3m'])
 
-  expect((await nodes(targetOf(smallName))).map(isReady)).toEqual([true])
+  expect((await nodes(targetOf(smallName))).map(isReady)).toEqual(usesRealImages ? [true, true] : [true])
   expect(await askJson(['update', 'cluster', smallName])).toMatchObject({ steps: [] })
+})
+
+test.runIf(usesRealImages)('Flannel carries the traffic of pods between machines', async () => {
+  await deployProbe(smallName)
+
+  await servicesWork(smallName)
+  await mustRun(['validate', 'cluster', smallName])
 })

@@ -10,7 +10,7 @@ import { untilMasters } from '../../e2e/support/pool.ts'
 import { restartHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { addSpare, adopt, changeSpec, losingNoWrites, routesOf, validate } from './common.ts'
-import { loadKubeVip, startKubeVip } from './kube-vip.ts'
+import { expectLoaded, loadKubeVip, startKubeVip } from './kube-vip.ts'
 
 /** Three masters with an audit log share a VIP through static pods. host-e is not a node. */
 const bed = hostBed('abcde')
@@ -103,9 +103,7 @@ test('kube-vip loads renewed certificates', async () => {
   await run(['certs', 'renew', 'shop'])
 
   for (const one of hosts('bcd'))
-    await eventually('it has restarted', 90_000, () =>
-      sh(one, 'cmp /etc/kubernetes/admin.conf /proc/$(pgrep -ox kube-vip)/root/tmp/loaded.conf'),
-    )
+    await eventually('it has restarted', 90_000, () => expectLoaded(one, 'admin.conf'))
 })
 
 test('a master becomes a worker, and its kube-vip and keys go', async () => {
@@ -117,7 +115,7 @@ test('a master becomes a worker, and its kube-vip and keys go', async () => {
 
   await untilMasters(client, hosts('acd'))
   await expectReporting(client)
-  await sh(host('a'), 'cmp /etc/kubernetes/super-admin.conf /proc/$(pgrep -ox kube-vip)/root/tmp/loaded.conf')
+  await expectLoaded(host('a'), 'super-admin.conf')
   expect(
     await sh(
       host('b'),

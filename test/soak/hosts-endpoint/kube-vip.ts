@@ -10,16 +10,18 @@ import { assetContext } from '../../../src/assets/resolve.ts'
 import { textEntry } from '../../../src/assets/tar.ts'
 import { silent } from '../../../src/base/events.ts'
 import { sh } from '../../e2e/support/administrator.ts'
-import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
+import { realFile, usesRealImages } from '../../e2e/support/real-images.ts'
+import { importImage, type TestHost } from '../../e2e/support/ssh-hosts.ts'
 
-const image = 'example.com/kube-vip:v1'
+const image = usesRealImages ? 'ghcr.io/kube-vip/kube-vip:v1.2.3' : 'example.com/kube-vip:v1'
+const manifestFile = '/etc/kubernetes/manifests/kube-vip.yaml'
 
 /**
- * A stand-in for kube-vip. Like it, this reads its kubeconfig once, holds the VIP only next to an apiserver, and
+ * A stand-in for kube-vip. Like it, this needs a kubeconfig, holds the VIP only next to an apiserver, and
  * releases it on SIGTERM. It elects the holder with ARP instead of a Lease.
  */
 const program = `#!/bin/busybox sh
-cp /etc/kubernetes/admin.conf /tmp/loaded.conf || exit 1
+test -f /etc/kubernetes/admin.conf || exit 1
 vip() { ip address $1 $address/32 dev $vip_interface 2>/dev/null; }
 trap 'vip del; exit' TERM
 while usleep $((RANDOM * 30)); do
@@ -29,7 +31,7 @@ while usleep $((RANDOM * 30)); do
 done
 `
 
-export async function loadKubeVip(hosts: readonly TestHost[], cache: string, scratch: string): Promise<void> {
+async function writeStandIn(cache: string, scratch: string): Promise<string> {
   const { dir } = await obtain(busyboxRecipe(), await assetContext({ cache, report: silent }))
   const layer = [
     ...(await layerOf([['bin/busybox', join(binariesRoot(dir), 'bin/busybox')]])),
@@ -37,14 +39,34 @@ export async function loadKubeVip(hosts: readonly TestHost[], cache: string, scr
   ]
   const file = join(scratch, 'image.tar')
   await writeImage({ reference: image, architecture: architecture(), layer, entrypoint: ['/kube-vip'] }, file)
-  for (const one of hosts) {
-    await one.host.upload(file, '/root/image.tar')
-    await sh(one, 'ctr --namespace=k8s.io images import --local /root/image.tar')
-  }
+  return file
+}
+
+export async function loadKubeVip(hosts: readonly TestHost[], cache: string, scratch: string): Promise<void> {
+  const file = usesRealImages ? realFile('kube-vip.tar') : await writeStandIn(cache, scratch)
+  for (const one of hosts) await importImage(one, file)
+}
+
+/** kube-vip reads its kubeconfig once, so it must have started after that file was written. */
+export const expectLoaded = (host: TestHost, kubeconfig: string): Promise<string> =>
+  sh(
+    host,
+    `pid=$(pgrep -ox kube-vip); cmp "$1" /proc/$pid/root/etc/kubernetes/admin.conf
+test $(ps -o etimes= -p $pid) -le $(($(date +%s) - $(stat -c %Y "$1")))`,
+    `/etc/kubernetes/${kubeconfig}`,
+  )
+
+/** As kube-vip's guide for static pods describes it. */
+async function startRealKubeVip(one: TestHost, address: string, kubeconfig: string): Promise<void> {
+  const print = `ctr --namespace=k8s.io run --rm --net-host ${image} vip /kube-vip manifest pod`
+  const flags = '--interface eth0 --address "$1" --controlplane --arp --leaderElection'
+  const manifest = await sh(one, `${print} ${flags}`, address)
+  const path = 'path: /etc/kubernetes/'
+  await one.host.writeFile(manifestFile, manifest.replace(`${path}admin.conf`, path + kubeconfig))
 }
 
 /** In the shape that `kube-vip manifest pod` prints. */
-export function startKubeVip({ host }: TestHost, address: string, kubeconfig: string): Promise<void> {
+function startStandIn({ host }: TestHost, address: string, kubeconfig: string): Promise<void> {
   const variables = { address, vip_interface: 'eth0', cp_enable: 'true', port: '6443' }
   const container = {
     name: 'kube-vip',
@@ -61,8 +83,7 @@ export function startKubeVip({ host }: TestHost, address: string, kubeconfig: st
     volumes: [{ name: 'kubeconfig', hostPath: { path: `/etc/kubernetes/${kubeconfig}` } }],
   }
   const metadata = { name: 'kube-vip', namespace: 'kube-system' }
-  return host.writeFile(
-    '/etc/kubernetes/manifests/kube-vip.yaml',
-    stringify({ apiVersion: 'v1', kind: 'Pod', metadata, spec }),
-  )
+  return host.writeFile(manifestFile, stringify({ apiVersion: 'v1', kind: 'Pod', metadata, spec }))
 }
+
+export const startKubeVip = usesRealImages ? startRealKubeVip : startStandIn
