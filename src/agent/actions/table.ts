@@ -61,12 +61,20 @@ export const limitedActions = {
     isDisruptive: true,
   },
   'renew-kubelet': {
-    does: "replace a worker's kubelet certificate",
-    only: 'seats',
-    trigger: 'It has expired or is missing, and the masters have signed a new one',
+    does: "replace kubelet's certificate",
+    trigger:
+      'On a local or AWS worker, it has expired or is missing, and the masters have signed a new one. On a host with the CA key, it is missing, and kubelet keeps exiting',
     undo: 'The previous file is kept',
     backoffMs: minuteMs,
     stableMs,
+  },
+  'restore-admin-role': {
+    does: 'recreate the ClusterRole cluster-admin',
+    only: 'hosts',
+    trigger: 'The apiserver reports it as missing, and this master has the CA key',
+    undo: nothingReplaced,
+    backoffMs: 30_000,
+    stableMs: 30_000,
   },
   'register-node': {
     does: 'restart kubelet to register its Node',

@@ -34,6 +34,7 @@ const severities = {
   ActionSkipped: 'normal',
   AgentPaused: 'warning',
   CertificatesRenewed: 'normal',
+  AdminRoleRestored: 'warning',
   CoordinatorElected: 'normal',
   DeadNodeDeleted: 'normal',
   MachineRestarted: 'warning',

@@ -372,6 +372,16 @@ describe('a pod network that depends on one host', () => {
 
   test.each<[string, World, string]>([
     ['Cilium', cilium(first), `k8sServiceHost=${name},k8sServicePort=6443`],
+    [
+      'its version',
+      network('cilium', { ...variable(first), image: 'quay.io/cilium/cilium:v1.19.1@sha256:0' }),
+      '--version 1.19.1 ',
+    ],
+    [
+      "its Envoy, whose version is not the chart's",
+      network('cilium-envoy', variable(first)),
+      'which it shares',
+    ],
     ['by a DNS name', cilium('k8s.example.com', { getent: `${first} STREAM` }), 'k8sServiceHost'],
     ['Calico', network('calico-node', variable('b')), `kubernetesServiceEndpoint.host=${name}`],
     [

@@ -1,7 +1,7 @@
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import { parse, parseAllDocuments, stringify } from 'yaml'
+import { parseAllDocuments, stringify } from 'yaml'
 import { ensure, isReady, nodes, targetOf } from '../../e2e/support/client.ts'
 import { drill } from '../../e2e/support/drills.ts'
 import { askJson, mustRun } from '../../e2e/support/holdfast.ts'
@@ -11,7 +11,7 @@ import { base, clusterName } from '../../e2e/support/place.ts'
 import { deployProbe, loadProbe, probeImage, probes, servicesWork } from '../../e2e/support/probe.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { helmBinary } from '../charts/support.ts'
-import { chartFolder, reference, writeCiliumImage } from './image.ts'
+import { builtValues, chartFolder, writeCiliumImage } from './image.ts'
 
 const minutes = 60_000
 let image: string
@@ -21,28 +21,11 @@ beforeAll(async () => {
   image = await writeCiliumImage(join(base, 'cilium'))
 }, 40 * minutes)
 
-/** runc refuses a container that asks for a capability that this host lacks. Since Linux 5.11, BPF needs no higher limits. */
-function capabilitiesFor(folder: string) {
-  const bounding = BigInt(`0x${/CapBnd:\s*(\w+)/.exec(readFileSync('/proc/self/status', 'utf8'))?.[1]}`)
-  const sysResource = 1n << 24n
-  if (bounding & sysResource) return {}
-  const { capabilities } = parse(readFileSync(join(folder, 'values.yaml'), 'utf8')).securityContext
-  return Object.fromEntries(
-    Object.entries(capabilities).map(([name, list]) => [name, list.filter((one) => one !== 'SYS_RESOURCE')]),
-  )
-}
-
 test('a new cluster with the preset becomes valid', { timeout: 20 * minutes }, async () => {
   const create = `create cluster ${clusterName} --networking cilium --dry-run -o yaml`.split(' ')
   const [cluster, ...groups] = parseAllDocuments(await mustRun(create)).map((one) => one.toJS())
   const folder = await chartFolder()
-  const built = { override: reference, pullPolicy: 'Never' }
-  const values = {
-    image: built,
-    operator: { image: built },
-    securityContext: { capabilities: capabilitiesFor(folder) },
-  }
-  cluster.spec.charts = [{ name: 'cilium', folder, values }]
+  cluster.spec.charts = [{ name: 'cilium', folder, values: await builtValues() }]
   const file = join(base, 'cilium.yaml')
   writeFileSync(file, [cluster, ...groups].map((one) => stringify(one)).join('---\n'))
 

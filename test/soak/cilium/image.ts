@@ -1,6 +1,7 @@
-import { copyFileSync, cpSync, mkdirSync, renameSync, rmSync, symlinkSync } from 'node:fs'
+import { copyFileSync, cpSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { execa } from 'execa'
+import { parse } from 'yaml'
 import { type GoBuild, goBuild, goIngredients } from '../../../src/assets/go-build.ts'
 import { debianRootRecipe } from '../../../src/assets/machine-root.ts'
 import type { Recipe } from '../../../src/assets/recipe.ts'
@@ -12,7 +13,7 @@ import { folderOf } from '../charts/support.ts'
 const cilium = 'github.com/cilium/cilium'
 const module = join(import.meta.dirname, 'module')
 export const version = '1.20.2'
-export const reference = `holdfast.dev/cilium:${version}`
+const reference = `holdfast.dev/cilium:v${version}`
 
 const programs: GoBuild = {
   module,
@@ -60,6 +61,27 @@ async function sources(): Promise<string> {
 }
 
 export const chartFolder = async (): Promise<string> => join(await sources(), 'install/kubernetes/cilium')
+
+/** runc refuses a container that asks for a capability that this host lacks. Since Linux 5.11, BPF needs no higher limits. */
+function capabilitiesFor(folder: string) {
+  const bounding = BigInt(`0x${/CapBnd:\s*(\w+)/.exec(readFileSync('/proc/self/status', 'utf8'))?.[1]}`)
+  const sysResource = 1n << 24n
+  if (bounding & sysResource) return {}
+  const { capabilities } = parse(readFileSync(join(folder, 'values.yaml'), 'utf8')).securityContext
+  return Object.fromEntries(
+    Object.entries(capabilities).map(([name, list]) => [name, list.filter((one) => one !== 'SYS_RESOURCE')]),
+  )
+}
+
+/** The chart's values for the image that is built here. */
+export async function builtValues() {
+  const image = { override: reference, pullPolicy: 'Never' }
+  return {
+    image,
+    operator: { image },
+    securityContext: { capabilities: capabilitiesFor(await chartFolder()) },
+  }
+}
 
 /** Puts Cilium's files where the chart's commands expect them. */
 async function install(root: string): Promise<void> {

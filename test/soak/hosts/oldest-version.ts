@@ -10,8 +10,8 @@ import { componentVersions } from '../../../src/assets/versions.ts'
 import { kubernetes } from '../../../src/base/constants.ts'
 import { silent } from '../../../src/base/events.ts'
 import { condaPackages } from '../../aws-emulator/installed.ts'
-import { sh } from '../../e2e/support/administrator.ts'
 import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
+import { importImage } from '../../e2e/support/ssh-hosts.ts'
 
 /** Kubernetes from conda-forge, and etcd from Debian 13. */
 export const oldest = { kubernetesVersion: '1.32.3', etcdVersion: '3.5.16' }
@@ -79,9 +79,7 @@ export async function installOldest(
   for (const one of hosts) {
     for (const name of ['kubeadm', 'kubelet', 'kubectl'])
       await one.host.upload(join(programs, name), `/usr/bin/${name}`, { mode: 0o755 })
-    for (const { path } of listTree(scratch).filter((file) => file.path.endsWith('.tar'))) {
-      await one.host.upload(join(scratch, path), '/root/image.tar')
-      await sh(one, 'ctr --namespace=k8s.io images import --local /root/image.tar')
-    }
+    for (const { path } of listTree(scratch).filter((file) => file.path.endsWith('.tar')))
+      await importImage(one, join(scratch, path))
   }
 }

@@ -21,7 +21,7 @@ import {
 } from '../../e2e/support/lived-in-webhook.ts'
 import { readyPods } from '../../e2e/support/lived-in-workloads.ts'
 import { probeImage } from '../../e2e/support/probe.ts'
-import { restartHost } from '../../e2e/support/ssh-hosts.ts'
+import { importImage, restartHost } from '../../e2e/support/ssh-hosts.ts'
 import { defined, eventually, throughout } from '../../e2e/support/wait.ts'
 
 /*
@@ -92,10 +92,7 @@ async function plantOnWorker(): Promise<void> {
     await obtainProbe(await assetContext({ cache: bed.home.cache, report: silent })),
     'probe',
   )
-  for (const letter of 'ad') {
-    await host(letter).host.upload(join(probe.dir, 'probe.tar'), '/root/image.tar')
-    await sh(host(letter), 'ctr --namespace=k8s.io images import --local /root/image.tar')
-  }
+  for (const letter of 'ad') await importImage(host(letter), join(probe.dir, 'probe.tar'))
   await patch(admin, '/apis/apps/v1/namespaces/kube-system/deployments/coredns', {
     spec: { template: { spec: { nodeSelector: { 'kubernetes.io/hostname': 'host-d' } } } },
   })

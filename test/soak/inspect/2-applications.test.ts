@@ -16,6 +16,7 @@ import {
   readyPods,
   untilReady,
 } from '../../e2e/support/lived-in-workloads.ts'
+import { importImage } from '../../e2e/support/ssh-hosts.ts'
 import { defined, eventually, throughout } from '../../e2e/support/wait.ts'
 
 /*
@@ -114,8 +115,7 @@ beforeAll(async () => {
     'probe',
   )
   for (const one of bed.hosts) {
-    await one.host.upload(join(probe.dir, 'probe.tar'), '/root/image.tar')
-    await sh(one, 'ctr --namespace=k8s.io images import --local /root/image.tar')
+    await importImage(one, join(probe.dir, 'probe.tar'))
     await run('label', '--overwrite', 'node', one.name, `${zone}=${one.name === 'host-c' ? 'two' : 'one'}`)
   }
   await Promise.all([

@@ -26,6 +26,7 @@ import { backUpIfDue } from './backups/schedule.ts'
 import { apiPortKeeper } from './healing/api-port.ts'
 import { poolTasks } from './healing/pool-tasks.ts'
 import { keepCrossSigned } from './keys/key-history.ts'
+import { keepAdminRole, keepKubeletCertificate } from './keys/lost-access.ts'
 import { datedCertificates } from './keys/renewal.ts'
 import { stopPublisher } from './master/components.ts'
 import { readMemory, remember } from './master/data-disk.ts'
@@ -77,6 +78,7 @@ export function listLoops(
       () => sleepUnlessInvalid(minuteMs),
       hasKeys && certificateKeeper({ list: datedCertificates, renew }),
     ],
+    ["kubelet's certificate", 5_000, hasKeys && (() => keepKubeletCertificate(settings.node))],
     ['etcd data', 2_000, hasKeys && keepEtcdManifest],
     ['cross-signed certificates', 2_000, hasKeys && keepCrossSigned],
     [catchUpPart, 10_000, !pool && settings.spec && (() => catchUpAlone(catchUp, settings))],
@@ -90,6 +92,7 @@ export function listLoops(
     ['space of etcd', minuteMs, isMaster && leaderSpaceKeeper(settings.node, cluster), minuteMs],
     ['apiserver', probeEveryMs, isMaster && livenessKeeper()],
     ['CoreDNS and kube-proxy', 10_000, isMaster && installedKeeper(api, isLeader)],
+    ['cluster-admin', 15_000, isMaster && (() => keepAdminRole(api))],
     ['trial', smokeTestTickMs, isMaster && leaderSmokeTest(cluster)],
     ['add-ons', 5_000, isMaster && settings.hasAddons && coordinate],
   ]

@@ -44,8 +44,12 @@ export async function repairNode({ kind, files, renews, restartsControlPlane }: 
 
 async function write(path: string, text: string): Promise<void> {
   if (path === '/etc/hosts') return changeHostsFile(() => text)
-  if (path !== paths.kubeletPaths.client) return replaceText(path, text)
-  // kubelet cannot rotate its certificate unless this is a link.
+  return path === paths.kubeletPaths.client ? writeKubeletCertificate(text) : replaceText(path, text)
+}
+
+/** kubelet cannot rotate its certificate unless the file is a link. @param text the certificate and its key */
+export async function writeKubeletCertificate(text: string): Promise<void> {
+  const path = paths.kubeletPaths.client
   const file = path.replace('current', timeInName())
   await writeDurably(file, text)
   await rm(path, { force: true })

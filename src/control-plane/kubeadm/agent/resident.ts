@@ -62,7 +62,12 @@ export async function runResident(): Promise<void> {
   keepNetwork(context, { routesServices: hasPodNetwork })
   keepRules(() => ownReservations(settings.address, cluster))
   if (hasPodNetwork || hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
-  void keepRegistered(context, hostNode({ name: node, role, hasPlugin: !hasPodNetwork }, isVoter))
+  // The presets for Cilium and Flannel use the pod CIDR.
+  const mayHaveOwnRanges = ['cni', 'calico'].includes(cluster.spec.networking.kind)
+  void keepRegistered(
+    context,
+    hostNode({ name: node, role, hasPlugin: !hasPodNetwork, mayHaveOwnRanges }, isVoter),
+  )
   void publishHostReport({ ...settings, role })
   await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), node)])
   for (const [part, pause, task, firstMs = 0] of listLoops(settings, role, cluster, workloads))

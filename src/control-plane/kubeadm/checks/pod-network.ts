@@ -16,7 +16,7 @@ import {
 import type { ObservedCluster } from '../observe/observe.ts'
 
 /** Includes its controllers, which may run on the pod network themselves. */
-const isOfPodNetwork = (pod: Pod): boolean =>
+export const isOfPodNetwork = (pod: Pod): boolean =>
   isPodNetwork(pod) || /^(calico|tigera|cilium)-/.test(pod.metadata?.name ?? '')
 
 const needsAddress =
@@ -88,8 +88,13 @@ export function podNetworkRemedy(
 ): string {
   const { host, port } = endpoint.existing ?? { host: shared ?? endpoint.name, port: endpoint.port }
   const name = workloadName(pod)
-  if (name.includes('cilium'))
-    return `Set the Helm values \`k8sServiceHost=${host},k8sServicePort=${port}\`, and restart cilium and cilium-operator`
+  if (name.includes('cilium-envoy')) return "Change Cilium's Helm values, which it shares"
+  if (name.includes('cilium')) {
+    // Without a version, Helm would also upgrade Cilium.
+    const version = /:v(\d[\w.-]*)/.exec(pod.spec?.containers[0]?.image ?? '')?.[1] ?? 'INSTALLED_VERSION'
+    const chart = `cilium --repo https://helm.cilium.io --version ${version} --namespace ${pod.metadata?.namespace}`
+    return `With this cluster's kubeconfig, run \`helm upgrade cilium ${chart} --reuse-values --set k8sServiceHost=${host},k8sServicePort=${port}\`, or set these values where you manage its chart`
+  }
   // Its operator also gives the name to pods that cannot resolve it (projectcalico/calico#7165).
   const isOldCalico = (pod.spec?.containers ?? []).some(({ image = '' }) =>
     /calico.*:v3\.([12]?\d|3[01])\./.test(image),

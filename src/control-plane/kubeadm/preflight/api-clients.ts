@@ -13,7 +13,7 @@ import {
 import { sharedAddress } from '../../../spec/balancer.ts'
 import type { BalancerSpec } from '../../../spec/types.ts'
 import { existingAddresses } from '../checks/existing-endpoint.ts'
-import { pinnedNode, podNetworkRemedy } from '../checks/pod-network.ts'
+import { isOfPodNetwork, pinnedNode, podNetworkRemedy } from '../checks/pod-network.ts'
 import { addressesOf } from '../host/facts.ts'
 import {
   type ApiClient,
@@ -164,7 +164,7 @@ function evaluateClients(
         )
       const node = change.grows && pinnedNode(observed, pod, hosts, names)
       if (!node || !(isMaster(node) || isPodNetwork(pod))) return []
-      const how = isPodNetwork(pod)
+      const how = isOfPodNetwork(pod)
         ? `Do this afterwards: ${podNetworkRemedy(observed, pod, change.shared)}.`
         : `${remedy} afterwards.`
       return warning(name, `${uses}, so it still depends on that host`, how)

@@ -53,10 +53,14 @@ async function missedComponent(): Promise<string | undefined> {
   return undefined
 }
 
+/** It has exited, and systemd will start it again. */
+export const isKubeletCrashing = async (): Promise<boolean> =>
+  (await command('systemctl', ['show', '--value', '--property=SubState', 'kubelet'])).startsWith(
+    'auto-restart',
+  )
+
 async function canRestartHelp(): Promise<boolean> {
-  // systemd is already restarting a kubelet that exits.
-  const state = await command('systemctl', ['show', '--value', '--property=SubState', 'kubelet'])
-  if (state.startsWith('auto-restart') || !(await runtimeResponds()) || (await ownPause())) return false
+  if ((await isKubeletCrashing()) || !(await runtimeResponds()) || (await ownPause())) return false
   // Otherwise the guard would stop etcd, whose disk may be unmounted, or whose data someone is restoring.
   return !existsSync(manifestPath('etcd')) || existsSync(`${dataFolderIn(ownManifests())}/member`)
 }
