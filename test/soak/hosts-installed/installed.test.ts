@@ -5,7 +5,7 @@ import { beforeAll, expect, test } from 'vitest'
 import { kubernetes } from '../../../src/base/constants.ts'
 import { kubectl, sh } from '../../e2e/support/administrator.ts'
 import { ensure, get, isReady, remove, type Target, targetIn } from '../../e2e/support/client.ts'
-import { hostBed } from '../../e2e/support/host-bed.ts'
+import { expectReporting, hostBed } from '../../e2e/support/host-bed.ts'
 import { makeOlder, olderVersion } from '../../e2e/support/older-version.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
@@ -46,6 +46,31 @@ test('deleted objects of CoreDNS and kube-proxy return as they were installed', 
   expect(after[2].data).toEqual(before[2].data)
   for (const workload of ['deployment/coredns', 'daemonset/kube-proxy'])
     await system('rollout', 'status', workload, '--timeout=100s')
+})
+
+test('a deleted cluster-admin role returns without a restart of the apiserver', async () => {
+  const apiserver = await sh(host('a'), 'pgrep -x kube-apiserver')
+  const { rules } = await read('clusterrole/cluster-admin')
+
+  await system('delete', 'clusterrole/cluster-admin', '--wait=false')
+
+  const role = await eventually('it is back', 60_000, () => read('clusterrole/cluster-admin'))
+  expect(role.rules).toEqual(rules)
+  expect(await sh(host('a'), 'pgrep -x kube-apiserver')).toBe(apiserver)
+})
+
+test("a master's kubelet gets a new certificate for a lost one, but not while it is stopped", async () => {
+  const file = '/var/lib/kubelet/pki/kubelet-client-current.pem'
+  await sh(
+    host('a'),
+    'systemctl stop kubelet; rm /var/lib/kubelet/pki/kubelet-client-*; sleep 12; test ! -e "$1"',
+    file,
+  )
+
+  await sh(host('a'), 'systemctl start kubelet')
+
+  await eventually('it has one that it can rotate', 60_000, () => sh(host('a'), 'test -L "$1"', file))
+  await expectReporting(target)
 })
 
 test('validate reports the webhook that keeps a deleted Node away; then both Nodes return with their roles', async () => {
