@@ -187,14 +187,15 @@ type RecycledVolume = {
   claim: string // NAMESPACE/NAME of its deleted PVC
   storageClass?: string
   capacity: string // such as 10Gi
-  expiresAt?: string // missing while a restore has reserved it
+  expiresAt?: string // missing if it stays, or while a restore has reserved it
+  staysBecause?: string // why it does not expire
 }
 
 type EmptiedBin = {
   cluster: string
   state: 'planned' | 'done'
   volumes: RecycledVolume[]
-  skipped: RecycledVolume[] // they changed meanwhile, or are being restored
+  skipped: RecycledVolume[] // they stay, changed meanwhile, or are being restored
 }
 
 type Component = {

@@ -26,14 +26,14 @@ export const goneOption = (): Option =>
     (text) => text.split(',').filter(Boolean),
   )
 
-const unitsMs: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 }
+const unitsMs: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
-/** Parses `90s`, `2m30s`, `1h` or plain seconds. Returns milliseconds. */
+/** Parses `90s`, `2m30s`, `1h`, `3d` or plain seconds. Returns milliseconds. */
 export function durationMs(text: string): number {
   if (/^\d{1,6}$/.test(text)) return Number(text) * 1000
-  if (!/^(\d{1,6}(ms|s|m|h))+$/.test(text))
-    throw new InvalidArgumentError('Use a duration such as 90s, 2m30s or 1h.')
-  return [...text.matchAll(/(\d+)(ms|[smh])/g)].reduce(
+  if (!/^(\d{1,6}(ms|[smhd]))+$/.test(text))
+    throw new InvalidArgumentError('Use a duration such as 90s, 2m30s, 1h or 3d.')
+  return [...text.matchAll(/(\d+)(ms|[smhd])/g)].reduce(
     (sum, [, count, unit = 's']) => sum + Number(count) * (unitsMs[unit] ?? 0),
     0,
   )

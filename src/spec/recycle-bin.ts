@@ -40,10 +40,20 @@ export const recycleBinChangeWarnings = (before: Spec, after: Spec): Problem[] =
 
 export function recycleBinProblems({ recycleBin }: Spec): Problem[] {
   const retention = recycleBin?.retention ?? defaultBinRetention
-  if (durationMs(retention) > 0 && retention.length <= maxLabelLength) return []
+  const path = 'cluster.spec.recycleBin.retention'
+  if (durationMs(retention) > 0 && retention.length <= maxLabelLength)
+    return durationMs(retention) < 3_600_000
+      ? [
+          warning(
+            path,
+            `volumes are kept for only ${retention}`,
+            '`m` means minutes. For days, use `d`, as in 3d.',
+          ),
+        ]
+      : []
   return [
     error(
-      'cluster.spec.recycleBin.retention',
+      path,
       `volumes cannot be kept for ${retention}`,
       'Use a duration such as 72h. To disable the recycle bin, set `enabled: false`.',
     ),

@@ -1,5 +1,4 @@
 import { z } from 'zod'
-import { DURATION } from './repair.ts'
 
 /** Fields with a description. Patterns and defaults in `meta` are for editors and docs, and are not enforced here. */
 export const text = (description: string, meta: Record<string, unknown> = {}) =>
@@ -10,11 +9,17 @@ export const count = (description: string, meta: Record<string, unknown> = {}) =
 
 export const list = (entry: string, description: string) => z.array(text(entry)).meta({ description })
 
+export const durationRemedy = 'Use a duration such as 90s, 5m, 1h or 3d.'
+
 export const duration = (description: string, preset: string) => {
-  const error = 'Use a duration such as 90s, 5m or 1h.'
-  return z
-    .string({ error })
-    .regex(new RegExp(DURATION), { error })
-    .meta({ description, default: preset })
-    .optional()
+  const error = durationRemedy
+  return (
+    z
+      .string({ error })
+      .regex(/^(\d{1,6}[smh]|\d{1,4}d)+$/, { error })
+      // Agents of earlier releases read the stored spec, and know no days.
+      .overwrite((given) => given.replaceAll(/(\d+)d/g, (_, days) => `${24 * days}h`))
+      .meta({ description, default: preset })
+      .optional()
+  )
 }

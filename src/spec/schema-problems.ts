@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { Problem } from '../base/errors.ts'
 import { nearest, orList } from './nearest.ts'
+import { durationRemedy } from './schema-fields.ts'
 import { secretRemedy } from './settings/schema.ts'
 import { valueAt } from './value-at.ts'
 import { type Path, pathText, type YamlDocument } from './yaml-source.ts'
@@ -133,7 +134,7 @@ function describeIssue(
     const expected = expectedWords[issue.expected] ?? issue.expected
     return {
       message: `${name} must be ${expected}, but is ${kindOf(value, written)}`,
-      remedy: typeRemedy(issue.expected, value, written),
+      remedy: issue.message === durationRemedy ? durationRemedy : typeRemedy(issue.expected, value, written),
     }
   }
   return { message: `${name}: ${issue.message}`, remedy: 'Change it.' }
@@ -144,6 +145,8 @@ function typeRemedy(expected: string, value: unknown, written: string | undefine
     return `Put it in quotes: "${written ?? value}".`
   if (expected === 'boolean' && typeof value === 'string' && /^(yes|on|no|off)$/i.test(value))
     return `Use ${/^(yes|on)$/i.test(value)}.`
+  if (expected === 'object' && typeof value === 'boolean')
+    return `Use a mapping of fields, such as \`enabled: ${value}\` if it has that field.`
   if (expected === 'array' && typeof value === 'string')
     return `Use a list: [${value
       .split(',')

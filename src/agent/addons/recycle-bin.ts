@@ -2,18 +2,26 @@ import {
   type BinAction,
   type BinVolume,
   claimStateOf,
+  crowdedOut,
   deadlineOf,
   decideVolume,
-  optsOut,
+  isExcludedClass,
+  isInBin,
+  isMarked,
   postponedKey,
   recycleBinKey,
   summarizeClaim,
 } from '../../core/plan/recycle-bin.ts'
+import { whyItStays } from '../../core/plan/volume-history.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
-import { changeVolume, readSharedVolumes } from '../../kube/api/recycle-bin.ts'
+import type { PersistentVolume } from '../../kube/api/objects.ts'
+import { changeVolume } from '../../kube/api/recycle-bin.ts'
+import { readSharedVolumes } from '../../kube/api/shared-storage.ts'
+import { parseResources } from '../../kube/scheduling/resources.ts'
 import { binRetentionOf } from '../../spec/recycle-bin.ts'
 import { type Duty, forEach, nudged } from '../controller.ts'
 import { watchObjects } from '../object-watch.ts'
+import { binSize } from '../workloads/protocol.ts'
 import type { Addon, Manifest } from './addon.ts'
 import { storageClasses } from './default-class.ts'
 
@@ -66,7 +74,7 @@ export const recycleBinPolicy: readonly Manifest[] = [
         {
           expression: "request.operation != 'DELETE'",
           message:
-            'the recycle bin retains this volume, so its storage is not deleted with the PV. Delete it in your storage system, and use `holdfast recycle-bin empty` next time',
+            'the recycle bin retains this volume, so its storage is neither deleted nor wiped with the PV. Delete it in your storage system, and use `holdfast recycle-bin empty` next time',
         },
       ],
     },
@@ -99,16 +107,21 @@ function serve({ api, context, reportWaiting, signal }: Duty): void {
     })
   const volumes = watch('/api/v1/persistentvolumes', trimVolume)
   const claims = watch('/api/v1/persistentvolumeclaims', summarizeClaim)
-  const excludedClasses = watch(storageClasses, (found) => (optsOut(found) ? {} : undefined))
+  const excludedClasses = watch(storageClasses, (found) => (isExcludedClass(found) ? {} : undefined))
   let retention: string | undefined
   let dueMs = 0
+  let crowded = new Set<BinVolume>()
 
   async function reconcile(): Promise<void> {
     retention = declaredRetention()
     dueMs = Date.now() + resyncEveryMs
     let shared: ReturnType<typeof readSharedVolumes> | undefined
+    const all = [...(volumes()?.values() ?? [])]
+    if (volumes() && !signal.aborted) binSize.current = sizeOf(all)
+    crowded = crowdedOut(all, Date.parse)
     await forEach(volumes()?.values() ?? [], async (volume) => {
-      dueMs = Math.min(dueMs, deadlineOf(volume, Date.parse) ?? dueMs)
+      if (!volume.isTouched)
+        dueMs = Math.min(dueMs, deadlineOf(volume, Date.parse, crowded.has(volume)) ?? dueMs)
       let action = decide(volume)
       if (action?.kind === 'expire') {
         shared ??= readSharedVolumes(await api())
@@ -118,11 +131,12 @@ function serve({ api, context, reportWaiting, signal }: Duty): void {
     })
   }
 
-  function decide(volume: BinVolume, isShared = false): BinAction | undefined {
+  function decide(volume: CachedVolume, isShared = false): BinAction | undefined {
     const [known, classes] = [claims(), excludedClasses()]
     if (!known || !classes || signal.aborted) return undefined
     const claim = claimStateOf(volume, known, classes)
-    return decideVolume(volume, { retention, claim, isShared, nowMs: Date.now(), parseTime: Date.parse })
+    const facts = { claim, isShared, isTouched: volume.isTouched, isCrowdedOut: crowded.has(volume) }
+    return decideVolume(volume, { ...facts, retention, nowMs: Date.now(), parseTime: Date.parse })
   }
 
   const timer = setInterval(() => {
@@ -135,18 +149,44 @@ function serve({ api, context, reportWaiting, signal }: Duty): void {
       nudge()
     }
   }, tickMs)
-  signal.addEventListener('abort', () => clearInterval(timer), { once: true })
+  signal.addEventListener(
+    'abort',
+    () => {
+      clearInterval(timer)
+      binSize.current = undefined
+    },
+    { once: true },
+  )
+}
+
+type CachedVolume = BinVolume & { isTouched: boolean; bytes: number }
+
+function sizeOf(volumes: readonly CachedVolume[]): typeof binSize.current {
+  const bytesOf = (some: readonly CachedVolume[]): number => some.reduce((sum, { bytes }) => sum + bytes, 0)
+  const [held, bound] = [volumes.filter(isInBin), volumes.filter(({ status }) => status?.phase === 'Bound')]
+  return { volumes: held.length, bytes: bytesOf(held), boundBytes: bytesOf(bound) }
 }
 
 /** A volume with the user's own `Retain` is not cached. */
-function trimVolume({ metadata = {}, spec = {}, status = {} }: BinVolume): BinVolume | undefined {
+function trimVolume(volume: PersistentVolume): CachedVolume | undefined {
+  const { metadata = {}, spec = {}, status = {} }: BinVolume = volume
   const { persistentVolumeReclaimPolicy, storageClassName, claimRef: { namespace, name, uid } = {} } = spec
   const labels = pick(metadata.labels, [recycleBinKey])
   if (!labels && persistentVolumeReclaimPolicy !== 'Delete') return undefined
-  const { resourceVersion, deletionTimestamp } = metadata
+  const { resourceVersion, creationTimestamp, deletionTimestamp } = metadata
   const annotations = pick(metadata.annotations, [recycleBinKey, postponedKey])
   return {
-    metadata: { name: metadata.name, resourceVersion, deletionTimestamp, labels, annotations },
+    isTouched: isMarked(volume) && whyItStays(volume, Date.parse) !== undefined,
+    bytes: parseResources(volume.spec?.capacity)['storage'] ?? 0,
+    metadata: {
+      name: metadata.name,
+      uid: metadata.uid,
+      resourceVersion,
+      creationTimestamp,
+      deletionTimestamp,
+      labels,
+      annotations,
+    },
     spec: { persistentVolumeReclaimPolicy, storageClassName, claimRef: { namespace, name, uid } },
     status: { phase: status.phase, lastPhaseTransitionTime: status.lastPhaseTransitionTime },
   }

@@ -15,6 +15,7 @@ import { smokeTestSamples } from '../duties/periodic-smoke-test.ts'
 import { readEtcdClientPki } from '../etcd/client-pki.ts'
 import { eventCounts, recordedEvents } from '../events/record.ts'
 import { waiting } from '../program.ts'
+import { binSize } from '../workloads/protocol.ts'
 
 /** The cloud-specific inputs to a master's metrics. */
 export interface MetricsSource {
@@ -73,6 +74,7 @@ export function ownMetrics(
       ),
       ...(source.seat ? takeoverIn(recordedEvents(), source.seat) : []),
       ...smokeTestSamples(),
+      ...ofRecycleBin(binSize.current),
       ['holdfast_agent_resident_memory_bytes', process.memoryUsage.rss()],
     ]
   }
@@ -80,6 +82,15 @@ export function ownMetrics(
 
 const ofWaiting = (parts: readonly string[]): Sample[] =>
   parts.map((part) => ['holdfast_agent_waiting', 1, { part }])
+
+const ofRecycleBin = (size: typeof binSize.current): Sample[] =>
+  size
+    ? [
+        ['holdfast_recycle_bin_volumes', size.volumes],
+        ['holdfast_recycle_bin_bytes', size.bytes],
+        ['holdfast_bound_volume_bytes', size.boundBytes],
+      ]
+    : []
 
 async function ofEtcd(etcd: EtcdName, url: string): Promise<Sample[]> {
   const { members } = await withEtcd(url, (own) => own.memberList({ linearizable: false }))

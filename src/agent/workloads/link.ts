@@ -1,7 +1,15 @@
 import { connect, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { readLines } from '../../base/system/http.ts'
-import { bounded, lineOf, type Orders, type Report, reportEveryMs, workloadsSocket } from './protocol.ts'
+import {
+  binSize,
+  bounded,
+  lineOf,
+  type Orders,
+  type Report,
+  reportEveryMs,
+  workloadsSocket,
+} from './protocol.ts'
 
 interface LinkOptions {
   onOrders(orders: Orders): void
@@ -42,7 +50,7 @@ export function linkToAgent({
       lasts(sinceMs) ? [[part, reason] as const] : [],
     )
     if (socket?.writable && !socket.writableNeedDrain)
-      socket.write(lineOf({ waiting: bounded(lasting), losses: losses?.() }))
+      socket.write(lineOf({ waiting: bounded(lasting), losses: losses?.(), binSize: binSize.current }))
   }
 
   async function listen(): Promise<never> {

@@ -31,7 +31,14 @@ export interface Report {
   waiting: Record<string, string>
   /** For each unhealthy node, once known: the first few things that would be lost with it. */
   losses?: Record<string, readonly Loss[]>
+  binSize?: BinSize | undefined
 }
+
+/** The volumes in the recycle bin, and the capacity of those and of the bound ones that do not have their own `Retain`. */
+type BinSize = Record<'volumes' | 'bytes' | 'boundBytes', number>
+
+/** The add-on sets it in the workloads process, and each report sets it in the agent. Only the coordinator has one. */
+export const binSize: { current: BinSize | undefined } = { current: undefined }
 
 const maxParts = 12
 const maxReasonLength = 400

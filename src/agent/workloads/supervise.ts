@@ -11,6 +11,7 @@ import { writeIfChanged } from '../files.ts'
 import type { WorkloadsContext } from './context.ts'
 import {
   type Assignment,
+  binSize,
   lineOf,
   type Orders,
   type Report,
@@ -78,6 +79,7 @@ export function superviseWorkloads(
     try {
       for await (const line of readLines(socket)) {
         report = JSON.parse(line) as Report
+        binSize.current = report.binSize
         signs = { ...signs, heardMs: now(), isConnected: true }
         notStarted = undefined
         send()

@@ -31,6 +31,7 @@ interface RestoreOptions extends CompareOptions {
   overwrite?: boolean
   emptyVolumes?: boolean
   volumes?: string
+  clusterObjects?: boolean
   wait: number
   yes?: boolean
 }
@@ -85,6 +86,11 @@ export function registerBackupContents(backup: CliCommand, cli: Cli): void {
     .addOption(
       listOption('--volumes <names>', 'bind these released PVs again, replacing PVCs that were recreated'),
     )
+    .option(
+      '--cluster-objects',
+      "also create the application's missing roles, bindings, webhooks and other cluster-wide objects",
+    )
+    .option('--no-cluster-objects', 'skip those objects, and succeed without them')
     .addOption(waitOption('timeout for the workloads to become ready; 0 does not wait', 300_000, '5m'))
     .option('-y, --yes', 'apply the plan')
     .run((options: RestoreOptions, word?: string) => restore(cli, options, word))
@@ -138,6 +144,7 @@ async function restore(cli: Cli, options: RestoreOptions, word: string | undefin
     overwrite: !!options.overwrite,
     emptyVolumes: !!options.emptyVolumes,
     volumes: options.volumes?.split(',') ?? [],
+    clusterObjects: options.clusterObjects,
     waitMs: options.wait,
     yes: !!options.yes,
   }

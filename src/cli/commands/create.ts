@@ -3,6 +3,7 @@ import type { Operation } from '../../operations/operation.ts'
 import { apiRecord } from '../../spec/aws.ts'
 import type { ClusterFlags } from '../../spec/flags.ts'
 import { namesOf } from '../../spec/input.ts'
+import { describeRecycleBin, newRecycleBin, withRecycleBin } from '../../spec/recycle-bin.ts'
 import { nameMismatch } from '../../state/declared.ts'
 import { runsHere } from '../become-root.ts'
 import type { CliCommand } from '../command.ts'
@@ -162,7 +163,19 @@ export async function declareAndShow(
 }
 
 /** As YAML for `create -f`, or as JSON in the form of `get cluster NAME -o json`. */
-function showDeclaration(cli: Cli, { declaration, problems }: DeclaredInput, options: CreateOptions): void {
+function showDeclaration(
+  cli: Cli,
+  { declaration: given, problems }: DeclaredInput,
+  options: CreateOptions,
+): void {
+  // Hosts may already belong to a cluster without one, and a dry run does not connect to them.
+  const declaration = given.cluster.spec.hosts
+    ? given
+    : { ...given, cluster: withRecycleBin(given.cluster, newRecycleBin) }
+  if (!declaration.cluster.spec.recycleBin)
+    cli.io.err(
+      `If these hosts are new, the recycle bin ${describeRecycleBin({ recycleBin: newRecycleBin })}.\n`,
+    )
   if (options.output === 'json') printResult(cli, options, [declaration])
   else cli.data(specText([declaration.cluster, ...declaration.groups]))
   const record = apiRecord(declaration.cluster)

@@ -44,7 +44,8 @@ const row = ({
   claim,
   storageClass = '-',
   capacity,
-  expiresAt = 'never (reserved)',
+  staysBecause = 'reserved',
+  expiresAt = `never (${staysBecause})`,
 }: RecycledVolume): string[] => [name, claim, storageClass, capacity, expiresAt]
 
 async function withApi<T>(
@@ -83,9 +84,14 @@ async function empty(cli: Cli, cluster: string, options: BinOptions): Promise<vo
   const lines = [
     ...(volumes.length > 0 ? deleted : []),
     ...skipped.map(
-      ({ name, claim }) =>
-        `${yes ? 'Kept' : 'This would keep'} ${name}: it has just changed, another PV uses its storage, or ${claim} is being restored.`,
+      ({ name, claim, staysBecause = `it has just changed, or ${claim} is being restored` }) =>
+        `${yes ? 'Kept' : 'This would keep'} ${name}: ${staysBecause}.`,
     ),
+    ...(skipped.some(({ staysBecause }) => staysBecause)
+      ? [
+          'Select a changed volume with --volume to delete it. For a copy or shared storage, `kubectl delete pv` removes only the PV.',
+        ]
+      : []),
   ]
   printResult(
     cli,

@@ -4,14 +4,17 @@ import {
   claimStateOf,
   deadlineOf,
   decideVolume,
+  isExcludedClass,
   isExpiring,
   isInBin,
   missedAfterMs,
-  optsOut,
+  recycleBinKey,
   summarizeClaim,
 } from '../../core/plan/recycle-bin.ts'
+import { whyItStays } from '../../core/plan/volume-history.ts'
 import { volumeOf } from '../../kube/api/node-data.ts'
 import { isTrue, type PersistentVolume } from '../../kube/api/objects.ts'
+import { sharedVolumes } from '../../kube/api/shared-storage.ts'
 import { counted } from '../../spec/nearest.ts'
 import { binRetentionOf } from '../../spec/recycle-bin.ts'
 import { type ApiCheck, passed, warned } from './check.ts'
@@ -30,14 +33,27 @@ export const recycleBinCheck: ApiCheck = {
     const volumes = await context.objects<PersistentVolume>('/api/v1/persistentvolumes')
     const held = volumes.filter(isInBin)
     const reserved = held.filter((volume) => !isExpiring(volume) && ageMs(volume) > missedAfterMs)
+    const shared = sharedVolumes(held.length > 0 ? volumes : [])
+    const staying = held.flatMap((volume) => {
+      const user = shared.get(volume.metadata?.name)
+      const why = user ? `${user} may use its storage` : whyItStays(volume, Date.parse)
+      return why ? `${claimNameOf(volume)} (${why})` : []
+    })
+    const optedOut = volumes.filter(({ metadata }) => metadata?.labels?.[recycleBinKey] === 'false')
     const overdue = held.filter(
-      (volume) => Date.now() - (deadlineOf(volume, Date.parse) ?? Number.NaN) > missedAfterMs,
+      (volume) =>
+        !whyItStays(volume, Date.parse) &&
+        Date.now() - (deadlineOf(volume, Date.parse) ?? Number.NaN) > missedAfterMs,
     )
     const empty = '`holdfast recycle-bin empty`'
     const findings = [
       ...finding(
         await fullNodes(context, held),
         (names) => `it holds volumes on disks that may fill up: ${names}. Free space with ${empty}`,
+      ),
+      ...finding(
+        staying,
+        (names) => `the volumes of ${names} do not expire. See \`holdfast recycle-bin list\``,
       ),
       ...finding(
         reserved.map(claimNameOf),
@@ -56,7 +72,9 @@ export const recycleBinCheck: ApiCheck = {
     ]
     return findings.length > 0
       ? warned(findings.join('; '))
-      : passed(`holds ${counted(held.length, 'volume')}`)
+      : passed(
+          `holds ${counted(held.length, 'volume')}${optedOut.length > 0 ? `; ${optedOut.length} opted out` : ''}`,
+        )
   },
 }
 
@@ -90,7 +108,7 @@ async function unprotected(
   const known = new Map(
     claims.map((one) => [`${one.metadata?.namespace}/${one.metadata?.name}`, summarizeClaim(one)]),
   )
-  const excluded = new Set(classes.filter(optsOut).map(({ metadata }) => metadata?.name))
+  const excluded = new Set(classes.filter(isExcludedClass).map(({ metadata }) => metadata?.name))
   return candidates.filter((volume) => {
     const claim = claimStateOf(volume, known, excluded)
     return (

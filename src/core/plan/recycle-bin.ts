@@ -12,20 +12,27 @@ import { DURATION, durationMs } from '../../spec/repair.ts'
 export const recycleBinKey = 'holdfast.dev/recycle-bin'
 /** PV annotation: the deadline that replaces a missed one. */
 export const postponedKey = 'holdfast.dev/recycle-bin-postponed'
+/** PV annotation: the UID of the PV that was marked. A copy has another. */
+export const markedUidKey = 'holdfast.dev/recycle-bin-uid'
 
 /** A running agent meets every deadline within this time. */
 export const missedAfterMs = 600_000
 const longestPostponementMs = 24 * 3_600_000
+/** So many volumes stay for the whole retention although they were in use for less. */
+const maxShortLived = 20
+const minKeptMs = 3_600_000
 
 type Maybe<T> = { [K in keyof T]?: T[K] | undefined }
 type Metadata = Maybe<{
   name: string
   uid: string
   resourceVersion: string
+  creationTimestamp: string
   deletionTimestamp: string
   labels: Record<string, string | undefined>
   annotations: Record<string, string | undefined>
   ownerReferences: readonly { kind: string; name: string }[]
+  managedFields: readonly Maybe<{ manager: string; subresource: string; time: string; fieldsV1: unknown }>[]
 }>
 
 /** The fields of a PersistentVolume that the recycle bin reads. */
@@ -34,13 +41,14 @@ export type BinVolume = Maybe<{
   spec: Maybe<{
     persistentVolumeReclaimPolicy: string
     storageClassName: string
+    csi: Maybe<{ driver: string }>
     claimRef: Maybe<{ namespace: string; name: string; uid: string }>
   }>
   status: Maybe<{ phase: string; lastPhaseTransitionTime: string }>
 }>
 
 /** Callers pass `Date.parse`. */
-type ParseTime = (timestamp: string) => number
+export type ParseTime = (timestamp: string) => number
 
 const duration = new RegExp(DURATION)
 
@@ -61,19 +69,58 @@ export const isInBin = (volume: BinVolume): boolean =>
 export const isExpiring = (volume: BinVolume): boolean =>
   isMarked(volume) && volume.status?.phase === 'Released' && Boolean(volume.spec?.claimRef?.uid)
 
+const retentionMsOf = (volume: BinVolume): number => durationMs(markOf(volume) ?? '')
+
+/** NaN if unknown. */
+const lifetimeMsOf = ({ metadata, status }: BinVolume, parseTime: ParseTime): number =>
+  parseTime(status?.lastPhaseTransitionTime ?? '') - parseTime(metadata?.creationTimestamp ?? '')
+
+/**
+ * Bounds the bin's size. These volumes stay only for as long as they were in use, so they at most double the storage
+ * that their workloads need. A limit in bytes would instead evict most of all after a large accident.
+ */
+export function crowdedOut(volumes: Iterable<BinVolume>, parseTime: ParseTime): Set<BinVolume> {
+  const shortLived = [...volumes]
+    .filter(isExpiring)
+    .map((volume) => ({ volume, lifetimeMs: lifetimeMsOf(volume, parseTime) }))
+    .filter(({ volume, lifetimeMs }) => lifetimeMs < retentionMsOf(volume))
+    .sort(
+      (one, other) =>
+        other.lifetimeMs - one.lifetimeMs ||
+        (String(one.volume.metadata?.name) < String(other.volume.metadata?.name) ? -1 : 1),
+    )
+  return new Set(shortLived.slice(maxShortLived).map(({ volume }) => volume))
+}
+
 /** When the volume leaves the bin, in milliseconds since the epoch. Undefined if its time is not running. */
-export function deadlineOf(volume: BinVolume, parseTime: ParseTime): number | undefined {
+export function deadlineOf(
+  volume: BinVolume,
+  parseTime: ParseTime,
+  isCrowdedOut = false,
+): number | undefined {
   if (!isExpiring(volume)) return undefined
   const releasedMs = parseTime(volume.status?.lastPhaseTransitionTime ?? '')
   if (Number.isNaN(releasedMs)) return undefined
-  return Math.max(releasedMs + durationMs(markOf(volume) ?? ''), postponementOf(volume, parseTime))
+  const earlyMs = isCrowdedOut
+    ? Math.max(minKeptMs, lifetimeMsOf(volume, parseTime))
+    : Number.POSITIVE_INFINITY
+  return Math.max(releasedMs + Math.min(retentionMsOf(volume), earlyMs), postponementOf(volume, parseTime))
 }
 
 const postponementOf = ({ metadata }: BinVolume, parseTime: ParseTime): number =>
   parseTime(metadata?.annotations?.[postponedKey] ?? '') || 0
 
-export const optsOut = ({ metadata }: Maybe<{ metadata: Metadata }>): boolean =>
-  [metadata?.labels, metadata?.annotations].some((values) => values?.[recycleBinKey] === 'false')
+const says = ({ metadata }: Maybe<{ metadata: Metadata }>, value: string): boolean =>
+  [metadata?.labels, metadata?.annotations].some((values) => values?.[recycleBinKey] === value)
+
+const optsOut = (object: Maybe<{ metadata: Metadata }>): boolean => says(object, 'false')
+
+/**
+ * A fixed pool of disks has to opt in. The bin would drain it, and if someone then deletes a retained PV, the static
+ * provisioner offers that disk again without wiping it.
+ */
+export const isExcludedClass = (found: Maybe<{ metadata: Metadata; provisioner: string }>): boolean =>
+  found.provisioner === 'kubernetes.io/no-provisioner' ? !says(found, 'true') : optsOut(found)
 
 /**
  * A pod owns the PVCs of its ephemeral volumes, and scratch space such as CDI's. But a StatefulSet that scales down
@@ -114,6 +161,9 @@ export interface BinSituation {
   claim: 'included' | 'excluded' | 'missing'
   /** Whether another PV refers to the same storage. */
   isShared?: boolean
+  /** See `whyItStays`. */
+  isTouched?: boolean
+  isCrowdedOut?: boolean
   nowMs: number
   parseTime: ParseTime
 }
@@ -132,6 +182,7 @@ export function decideVolume(volume: BinVolume, situation: BinSituation): BinAct
   const [mark, policy] = [markOf(volume), volume.spec?.persistentVolumeReclaimPolicy]
   if (volume.metadata?.deletionTimestamp) return undefined
   if (mark && policy !== 'Retain') return { kind: 'opt-out' }
+  if (mark && situation.isTouched) return undefined
   if (claim === 'missing') return isExpiring(volume) ? decideReleased(volume, situation) : undefined
   if (volume.status?.phase !== 'Bound') return undefined
   if (!retention || claim === 'excluded' || optsOut(volume)) return mark ? { kind: 'unmark' } : undefined
@@ -141,11 +192,11 @@ export function decideVolume(volume: BinVolume, situation: BinSituation): BinAct
 /** No change of the cluster spec and no opt-out brings a deadline forward. */
 function decideReleased(
   volume: BinVolume,
-  { retention, isShared, nowMs, parseTime }: BinSituation,
+  { retention, isShared, isCrowdedOut, nowMs, parseTime }: BinSituation,
 ): BinAction | undefined {
-  const keptMs = durationMs(markOf(volume) ?? '')
+  const keptMs = retentionMsOf(volume)
   if (retention && durationMs(retention) > keptMs) return { kind: 'mark', retention }
-  const deadlineMs = deadlineOf(volume, parseTime)
+  const deadlineMs = deadlineOf(volume, parseTime, isCrowdedOut)
   if (deadlineMs === undefined) return { kind: 'set-release-time', toMs: nowMs }
   const postpone = { kind: 'postpone', toMs: nowMs + Math.min(keptMs, longestPostponementMs) } as const
   const isPostponed = deadlineMs === postponementOf(volume, parseTime)

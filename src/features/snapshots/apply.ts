@@ -70,7 +70,7 @@ export async function applyRestore(target: Target, outcomes: ReadonlyMap<Step, O
       open.delete(one)
       await attempt(target, one, its, async () => {
         if (isLast) await waitUntilBound(target, [...outcomes.keys()])
-        its.missingOwners = await finish(target, one)
+        its.missingOwners = await finish(target, one, its)
       })
     }
   }

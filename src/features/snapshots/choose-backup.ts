@@ -10,8 +10,8 @@ const unitsMs: Record<string, number> = { s: 1000, m: minuteMs, h: 60 * minuteMs
 const idForm = /^(main|events)-\d{8}t\d{6}z$/
 const plainTime = /^(\d\d?:\d\d(:\d\d)?|\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?)$/i
 const anyTime =
-  /^(?:(\d{4}-\d\d-\d\d|today|yesterday)(?:t| at | ))?(\d\d?):(\d\d)(?::(\d\d(?:\.\d+)?))? ?(z|utc|gmt|[+-][01]\d(?::?[0-5]\d)?)?$/
-const duration = /^(\d{1,6} ?([smhdw]|(sec|second|min|minute|hour|day|week)s?) ?)+(ago)?$/
+  /^(?:(\d{4}-\d\d-\d\d|today|yesterday)(?:t| at | ))?(\d\d?):(\d\d)(?::(\d\d(?:\.\d+)?))? ?([ap]m)? ?\(?(z|utc|gmt|(?:utc|gmt)?[+-][01]?\d(?::?[0-5]\d)?)?\)?(?:(?<=[+-]\d{4}) [a-z]{3,5})?$/
+const duration = /^(\d{1,6} ?([smhdw]|(sec|second|min|minute|hr|hour|day|week)s?) ?)+(ago)?$/
 
 export const backupForms =
   'Specify a file, a backup ID, `latest`, or a time such as 14:05, 2026-12-30T14:05, 14:05Z, "yesterday 14:05" or "2h ago".'
@@ -22,7 +22,7 @@ export const backupForms =
  */
 export function isBackupReference(word: string, { isFile = false } = {}): boolean {
   if (word === 'latest' || idForm.test(word) || plainTime.test(word)) return true
-  const forms = [anyTime, duration, /^(\d{4}-\d\d-\d\d|today|yesterday)$/]
+  const forms = [anyTime, duration, /^(\d{4}-\d\d-\d\d|today|yesterday|latest)$/]
   return !isFile && forms.some((form) => form.test(word.toLowerCase()))
 }
 
@@ -32,7 +32,7 @@ const badTime = (word: string, reason: string, remedy = backupForms): HoldfastEr
 const localOffsetMs = (ms: number): number => -new Date(ms).getTimezoneOffset() * minuteMs
 
 function offsetMsOf(zone: string): number {
-  const [, sign, hours = 0, minutes = 0] = /([+-])(\d\d):?(\d\d)?/.exec(zone) ?? []
+  const [, sign, hours = 0, minutes = 0] = /([+-])(\d\d??):?(\d\d)?$/.exec(zone) ?? []
   return (sign === '-' ? -1 : 1) * (60 * Number(hours) + Number(minutes)) * minuteMs
 }
 
@@ -48,10 +48,11 @@ function timeOf(word: string, nowMs: number): number {
       (ms, [, count, unit = '']) => ms - Number(count) * (unitsMs[unit] ?? 0),
       nowMs,
     )
-  const [, day, hours, minutes, seconds = 0, zone] = anyTime.exec(text) ?? []
+  const [, day, hours, minutes, seconds = 0, half, zone] = anyTime.exec(text) ?? []
   if (hours === undefined) throw badTime(word, 'has no time of day')
-  const clockMs = (60 * Number(hours) + Number(minutes)) * minuteMs + 1000 * Number(seconds)
-  if (clockMs > dayMs || Number(minutes) > 59 || Number(seconds) >= 60)
+  const hour = half ? (Number(hours) % 12) + (half === 'pm' ? 12 : 0) : Number(hours)
+  const clockMs = (60 * hour + Number(minutes)) * minuteMs + 1000 * Number(seconds)
+  if (clockMs > dayMs || (half && Number(hours) > 12) || Number(minutes) > 59 || Number(seconds) >= 60)
     throw badTime(word, 'is not a valid time')
   const offsetAt = zone ? () => offsetMsOf(zone) : localOffsetMs
   const todayMs = Math.floor((nowMs + offsetAt(nowMs)) / dayMs) * dayMs
@@ -105,7 +106,7 @@ export function chooseBackup(backups: readonly Backup[], word: string, cluster: 
   const beforeMs = idForm.test(word) ? Number.NaN : timeOf(word, now.getTime())
   // A master's clock may be ahead of this one.
   const isInTime = (one: Backup): boolean =>
-    word === 'latest' ? !isFromFuture(one, beforeMs) : Date.parse(one.takenAt) <= beforeMs
+    word.toLowerCase() === 'latest' ? !isFromFuture(one, beforeMs) : Date.parse(one.takenAt) <= beforeMs
   const backup =
     backups.find(({ id }) => id === word) ??
     backups.toSorted(byAge).find((one) => one.etcd === 'main' && isInTime(one))

@@ -17,6 +17,7 @@ import type { RestoreFacts, Step } from './step.ts'
 /** No PV has this name, so a PVC that requests it stays Pending, and no provisioner acts on it. */
 export const noVolume = 'not-restored'
 
+const wasRecreated = 'was recreated, so it may have been wiped'
 const howToGetEmpty = 'For an empty volume, use --empty-volumes; if the PVC exists, delete it first'
 
 export const claimRefOf = ({ spec }: AnyObject): Partial<Record<'namespace' | 'name' | 'uid', string>> =>
@@ -66,7 +67,8 @@ const otherData = (volumes: readonly AnyObject[]): string | undefined =>
 function formerVolumes(claim: AnyObject, facts: RestoreFacts): AnyObject[] {
   const all = volumesFor(claim, facts)
   const name = volumeNameOf(claim)
-  const own = name === undefined ? undefined : facts.volumes.get(name)
+  const own =
+    name === undefined || facts.recreatedVolumes.includes(name) ? undefined : facts.volumes.get(name)
   // In another cluster, a PV's name alone proves nothing.
   if (
     own &&
@@ -95,7 +97,7 @@ export function planClaim(claim: AnyObject, facts: RestoreFacts): ClaimPlan {
   if (name === undefined) return { warning }
   const state = facts.isOtherCluster
     ? 'is not reserved for it in this cluster'
-    : whyUnusable(facts.volumes.get(name), facts.namespace, claim.metadata.name)
+    : (whyUnusable(facts.volumes.get(name), facts.namespace, claim.metadata.name) ?? wasRecreated)
   const why = facts.isBeside ? "a copy does not get the original's volume" : `its volume ${name} ${state}`
   if (facts.allowsEmpty) return { warning: `${why}, so it gets an empty volume` }
   if (facts.isBeside || claim.status?.phase === 'Pending')
@@ -137,8 +139,11 @@ export function checkClaim(
     const reason = `it has no volume. ${howToGetEmpty}`
     return facts.isBeside || past.status?.phase !== 'Bound' ? { warning: reason } : { obstacle: reason }
   }
-  if (!then || then === now) return {}
-  const warning = `it is no longer bound to volume ${then}, so its data does not match the snapshot`
+  if (!then || (then === now && (isRestored || !facts.recreatedVolumes.includes(now)))) return {}
+  const warning =
+    then === now
+      ? `its volume ${now} ${wasRecreated}`
+      : `it is no longer bound to volume ${then}, so its data does not match the snapshot`
   return facts.allowsEmpty || isRestored || isCopy(facts)
     ? { warning }
     : { obstacle: `${warning}. To accept that, add --empty-volumes` }

@@ -11,6 +11,10 @@ export interface OwnerReference {
   controller?: boolean
 }
 
+export type ManagedFields = Partial<
+  Record<'manager' | 'operation' | 'apiVersion' | 'subresource' | 'time', string>
+>
+
 /** Any object, with the fields that some kinds have. */
 export interface AnyObject extends KubeObject {
   apiVersion: string
@@ -20,12 +24,13 @@ export interface AnyObject extends KubeObject {
     generateName?: string
     ownerReferences?: OwnerReference[]
     finalizers?: string[]
+    managedFields?: ManagedFields[]
   }
   type?: string
   data?: unknown
   spec?: Record<string, unknown>
-  /** RoleBindings only. */
-  subjects?: { namespace?: string }[]
+  /** Bindings only. */
+  subjects?: { name?: string; namespace?: string }[]
   status?: {
     phase?: string
     conditions?: {
@@ -57,6 +62,8 @@ export interface Resource {
 export interface Item {
   resource: Resource
   object: AnyObject
+  /** Set if it is in a namespace other than the one that is restored. */
+  namespace?: string | undefined
 }
 
 /** An annotation on restored objects: their UID in the snapshot. */
@@ -99,8 +106,8 @@ export const collectionOf = (
   `${rootOf(apiVersion)}${resource.isNamespaced ? `/namespaces/${namespace}` : ''}/${resource.plural}`
 
 /** Uses the object's own API version. */
-export const pathOf = ({ resource, object }: Item, namespace: string): string =>
-  `${collectionOf(resource, namespace, object.apiVersion)}/${encodeURIComponent(object.metadata.name)}`
+export const pathOf = ({ resource, object, namespace: own }: Item, namespace: string): string =>
+  `${collectionOf(resource, own ?? namespace, object.apiVersion)}/${encodeURIComponent(object.metadata.name)}`
 
 export const isFinishedJob = (object: AnyObject): boolean =>
   typeOf(object) === 'job.batch' &&

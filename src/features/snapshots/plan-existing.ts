@@ -1,5 +1,6 @@
 import { checkClaim, chosenVolume, howToRetain, planReplacement, podsUsing, volumeNameOf } from './claims.ts'
 import { changedFields } from './diff.ts'
+import { lacksFieldOwners } from './field-owners.ts'
 import {
   type AnyObject,
   addressFields,
@@ -69,7 +70,7 @@ export function planExisting(item: Item, wanted: AnyObject, live: AnyObject, fac
   }
   return {
     ...step,
-    action: annotations[unfinished] ? 'finish' : 'keep',
+    action: annotations[unfinished] || lacksFieldOwners(live) ? 'finish' : 'keep',
     ...(isClaim(live) && checkClaim(item.object, live, facts)),
   }
 }

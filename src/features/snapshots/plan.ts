@@ -55,7 +55,7 @@ function inOrder(items: readonly Item[]): Item[] {
 export function planObjectRestore(facts: RestoreFacts): Step[] {
   const isRestored = (name: string): boolean =>
     facts.live.get(name)?.metadata.annotations?.[restoredFrom] !== undefined
-  return inOrder(facts.past).flatMap((item): Step[] => {
+  const steps = inOrder(facts.past).flatMap((item): Step[] => {
     const { object: past } = item
     const wanted = movedTo(past, facts.namespace)
     const live = facts.live.get(nameOf(wanted))
@@ -68,7 +68,20 @@ export function planObjectRestore(facts: RestoreFacts): Step[] {
     const isOutdated = historyTypes.includes(typeOf(past)) && owner && facts.live.has(nameOfOwner(owner))
     return isOutdated && !facts.named.includes(nameOf(past)) ? [] : [planCreation(item, wanted, facts)]
   })
+  const rebound = steps.flatMap(({ volume, item }) => (volume && item.object.metadata.ownerReferences) || [])
+  return steps.map((step) => {
+    const { resource, object } = step.item
+    return step.action === 'create' &&
+      resource.isCustom &&
+      rebound.some(({ uid }) => uid === object.metadata.uid)
+      ? { ...step, warning: `${step.warning}. ${staleStatus}` }
+      : step
+  })
 }
+
+/** CloudNativePG, for example, rewinds every instance to the one that the status names as the primary. */
+const staleStatus =
+  'Its status is older than the data on its volumes: if it failed over since this backup, its operator may discard the writes since then. Without BACKUP, the last backup before the deletion is used'
 
 /** The object as `portable` returns it, for a namespace that may not be its own. */
 function movedTo(past: AnyObject, name: string): AnyObject {

@@ -42,6 +42,8 @@ export interface RestoreOptions {
   emptyVolumes: boolean
   /** PVs to bind to the PVCs that they belonged to, even if those have been recreated. */
   volumes: readonly string[]
+  /** Whether to restore the application's parts outside its namespace. If undefined, missing ones are errors. */
+  clusterObjects?: boolean | undefined
   /** The limit for all waiting. With 0, the workloads are not checked. */
   waitMs: number
   /** If false, the restore is only planned. */

@@ -8,7 +8,8 @@ import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { applyRestore } from './apply.ts'
 import { diffNamespace, type FieldChange, type NamespaceDiff } from './diff.ts'
-import { type AnyObject, collectionOf, isClaim, nameOf, restoredFrom, typeOf } from './objects.ts'
+import { type AnyObject, isClaim, nameOf, restoredFrom, typeOf } from './objects.ts'
+import { readMissingParts, withParts } from './outside.ts'
 import { planObjectRestore } from './plan.ts'
 import {
   afterDeletions,
@@ -24,7 +25,7 @@ import { hasReadiness } from './readiness.ts'
 import { NotInSnapshotError, notInSnapshot } from './scope.ts'
 import type { Outcome, Readiness, RestoreFacts, Step } from './step.ts'
 import { unclaimedWarnings } from './storage.ts'
-import { pathIn, type Target } from './target.ts'
+import { collectionIn, pathIn, type Target } from './target.ts'
 import { reserveVolumes, volumesMissing } from './volumes.ts'
 import { waitForWorkloads } from './wait.ts'
 import { withoutRefused } from './write.ts'
@@ -89,7 +90,11 @@ export async function restoreObjects(
   }
   const read = (now: Contents) => readFacts(sides, past, now, options, isOther)
   const facts = await afterDeletions(report, target, { past, live, read }, options)
-  const steps = await withRefusals(target, planObjectRestore(facts), options.yes)
+  const parts = await readMissingParts(sides, past.resources, facts, (what) =>
+    warn(report, printable(`Cannot check whether the application needs ${what}`)),
+  )
+  const planned = withParts(planObjectRestore(facts), parts, facts, options.clusterObjects)
+  const steps = await withRefusals(target, planned, options.yes)
   refuseRecreated(sides, past.namespace, facts, steps)
   const outcomes = new Map<Step, Outcome>(steps.map((step) => [step, { error: step.obstacle, warnings: [] }]))
   for (const warning of unclaimedWarnings(facts)) warn(report, printable(warning))
@@ -211,9 +216,9 @@ const warned = (step: Step, warning: string): Step => ({
 })
 
 /** Validation and admission come before the check for an existing name. */
-const tryCreate = ({ api, namespace }: Target, { item, object }: Step): Promise<unknown> =>
-  api
-    .create(`${collectionOf(item.resource, namespace, object.apiVersion)}?dryRun=All`, object)
+const tryCreate = (target: Target, step: Step): Promise<unknown> =>
+  target.api
+    .create(`${collectionIn(target, step)}?dryRun=All`, step.object)
     .catch(ignoreKubeReason('AlreadyExists'))
 
 async function tryOverwrite(target: Target, step: Step): Promise<Step> {

@@ -1,6 +1,6 @@
 import { mkdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError, hasCode, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, hasCode, InvalidInputError, isErrno, messageOf } from '../../base/errors.ts'
 import { asStep, type Progress } from '../../base/events.ts'
 import { masterFilesFormat } from '../../control-plane/kubeadm/manifests/master-files.ts'
 import { renderEncryption } from '../../kube/config/apiserver-files.ts'
@@ -38,9 +38,12 @@ export interface Snapshot {
   withFile(folder: string, use: (file: string) => Promise<void>, stop: AbortSignal): Promise<void>
 }
 
-const unreadable = (file: string, remedy: string) => (error: unknown) => {
-  throw new InvalidInputError(`${file} cannot be read: ${messageOf(error)}`, [], remedy)
-}
+const unreadable =
+  (file: string, remedy: string, missing = 'does not exist') =>
+  (error: unknown) => {
+    const why = isErrno(error, 'ENOENT') ? missing : `cannot be read: ${messageOf(error)}`
+    throw new InvalidInputError(`${file} ${why}`, [], remedy)
+  }
 
 export const readEncryption = (file: string): Promise<string> =>
   readFile(file, 'utf8').catch(
@@ -49,7 +52,9 @@ export const readEncryption = (file: string): Promise<string> =>
 
 /** A file from `etcdctl snapshot save`, which may be compressed. */
 export async function snapshotInFile(file: string, encryption: string | undefined): Promise<Snapshot> {
-  const { dev, ino, size, ctimeMs } = await stat(file).catch(unreadable(file, backupForms))
+  const { dev, ino, size, ctimeMs } = await stat(file).catch(
+    unreadable(file, backupForms, 'is neither a file nor a time'),
+  )
   return {
     title: file,
     identity: [dev, ino, size, ctimeMs].join(),

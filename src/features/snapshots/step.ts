@@ -14,6 +14,8 @@ export interface RestoreFacts {
   volumes: ReadonlyMap<string, AnyObject>
   /** The PVs that were already released in the snapshot. */
   releasedBefore: readonly string[]
+  /** The PVs that have the name of one in the snapshot, but may not have its data. */
+  recreatedVolumes: readonly string[]
   /** The PVs that the user specified. */
   chosenVolumes: readonly string[]
   /** The VolumeSnapshotContents that still exist. */
@@ -29,7 +31,7 @@ export interface RestoreFacts {
 /** What a restore does to one object. */
 export interface Step {
   /**
-   * `finish`: an earlier run has created it, but has not added its status or its owners.
+   * `finish`: an earlier run has created it, but has not added its status, owners or field managers.
    * `replace`: it cannot be updated, so it is deleted and created again.
    */
   action: 'create' | 'overwrite' | 'replace' | 'finish' | 'keep' | 'skip'

@@ -20,7 +20,7 @@ const claimsIn = (items: readonly Item[]): AnyObject[] => items.map(({ object })
 export async function readStorage(
   sides: { past: Side; live: KubeApi },
   snapshot: Contents,
-  known: Omit<RestoreFacts, 'volumes' | 'releasedBefore' | 'snapshotContents'>,
+  known: Omit<RestoreFacts, 'volumes' | 'releasedBefore' | 'recreatedVolumes' | 'snapshotContents'>,
 ): Promise<RestoreFacts> {
   const claims = claimsIn(known.past)
   const liveClaims = claims.length > 0 ? [...known.live.values()].filter(isClaim) : []
@@ -29,14 +29,28 @@ export async function readStorage(
   const releasedBefore = [...before].flatMap(([name, { status }]) =>
     status?.phase === 'Released' ? [name] : [],
   )
+  const recreatedVolumes = [...before].flatMap(([name, then]) =>
+    !known.isOtherCluster && isRecreated(then, volumes.get(name)) ? [name] : [],
+  )
   const facts = {
     ...known,
+    recreatedVolumes,
     volumes,
     releasedBefore,
     snapshotContents: await snapshotContents(sides.live, known.past),
   }
   checkChosen(facts)
   return { ...facts, past: [...facts.past, ...laterClaims(facts, snapshot)] }
+}
+
+/**
+ * The static provisioner offers a wiped disk under its old name. A user who recreates a PV with its data reserves it
+ * for its PVC.
+ */
+function isRecreated(then: AnyObject, now: AnyObject | undefined): boolean {
+  if (!now || now.metadata.uid === then.metadata.uid) return false
+  const { name, uid } = claimRefOf(now)
+  return name === undefined || ![undefined, claimRefOf(then).uid].includes(uid)
 }
 
 async function snapshotContents(api: KubeApi, items: readonly Item[]): Promise<string[]> {

@@ -3,7 +3,7 @@ import { printable } from '../../base/printable.ts'
 import { untilClear } from '../../base/until.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { throwIfStopped } from '../../operations/operation.ts'
-import { type AnyObject, pathOf, type Resource } from './objects.ts'
+import { type AnyObject, collectionOf, pathOf, type Resource } from './objects.ts'
 import type { Step } from './step.ts'
 
 /** The live namespace that a restore writes to. */
@@ -19,7 +19,10 @@ export interface Target {
 }
 
 export const pathIn = ({ namespace }: Target, { item, object }: Step): string =>
-  pathOf({ resource: item.resource, object }, namespace)
+  pathOf({ ...item, object }, namespace)
+
+export const collectionIn = ({ namespace }: Target, { item, object }: Step): string =>
+  collectionOf(item.resource, item.namespace ?? namespace, object.apiVersion)
 
 export async function listCore<T = AnyObject>(
   { api, namespace }: Target,

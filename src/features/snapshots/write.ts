@@ -4,6 +4,7 @@ import { isNamespaceUnprepared } from '../../kube/api/admission.ts'
 import { isKubeReason, type KubeApi, KubeApiError } from '../../kube/api/api.ts'
 import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
 import { changedFields } from './diff.ts'
+import { restoreFieldOwners, restoreManager } from './field-owners.ts'
 import {
   type AnyObject,
   collectionOf,
@@ -20,7 +21,7 @@ import {
 import { limitsClaims } from './plan-creation.ts'
 import { getExact } from './read-namespace.ts'
 import type { Outcome, Step } from './step.ts'
-import { pathIn, type Target } from './target.ts'
+import { collectionIn, pathIn, type Target } from './target.ts'
 import { adoptClaim } from './volumes.ts'
 
 /** The `unfinished` annotation's value once the status is restored. From then on, the cluster owns the status. */
@@ -33,24 +34,29 @@ const isSettling = (error: unknown, { action }: Step): boolean =>
   isNamespaceUnprepared(messageOf(error)) ||
   (action === 'replace' && messageOf(error).includes('exceeded quota'))
 
-/** Writes one object and its status. It can be repeated after a failure. */
+/** Writes one object, its status and its field managers. It can be repeated after a failure. */
 export async function write(target: Target, step: Step, outcome: Outcome): Promise<void> {
   const { api } = target
   const path = pathIn(target, step)
-  if (step.action === 'overwrite') return overwrite(api, path, step)
   if (step.action === 'replace' && !isClaim(step.object)) await remove(api, path, step)
-  if (step.action !== 'finish') await create(target, step, outcome)
-  if (!outcome.kept && step.object.metadata.annotations?.[unfinished] !== lacksOwners)
+  if (step.action === 'overwrite') await overwrite(api, path, step)
+  else if (step.action !== 'finish') await create(target, step, outcome)
+  if (outcome.kept) return
+  if (step.action !== 'overwrite' && step.object.metadata.annotations?.[unfinished] === 'true')
     await restoreStatus(api, path, step)
+  await restoreFieldOwners(target, step, outcome)
 }
+
+const asRestore = { fieldManager: restoreManager }
+const asRestoreQuery = `?fieldManager=${restoreManager}`
 
 /** A change since the plan causes a conflict instead of being lost, unless it only concerns the status. */
 async function overwrite(api: KubeApi, path: string, { object, live = object }: Step): Promise<void> {
-  await api.replace(path, object).catch(async (error: unknown) => {
+  await api.replace(path + asRestoreQuery, object).catch(async (error: unknown) => {
     const now = isKubeReason(error, 'Conflict') && (await getExact(api, path))
     if (!now || changedFields(live, now).length > 0) throw error
     const { labels, annotations } = object.metadata
-    await api.replace(path, {
+    await api.replace(path + asRestoreQuery, {
       ...object,
       metadata: { ...now.metadata, labels, annotations },
       status: now.status,
@@ -69,8 +75,8 @@ async function remove(api: KubeApi, path: string, { live }: Step): Promise<void>
 }
 
 async function create(target: Target, step: Step, outcome: Outcome): Promise<void> {
-  const { item, object } = step
-  const path = collectionOf(item.resource, target.namespace, object.apiVersion)
+  const { object } = step
+  const path = collectionIn(target, step) + asRestoreQuery
   try {
     await retry(
       () => target.api.create(path, object),
@@ -90,7 +96,7 @@ async function create(target: Target, step: Step, outcome: Outcome): Promise<voi
 async function keepExisting(target: Target, step: Step, outcome: Outcome): Promise<void> {
   const path = pathIn(target, step)
   // Kubernetes creates the default ServiceAccount without its image pull secrets.
-  if (isDefaultAccount(step.object)) return void (await target.api.patch(path, step.object))
+  if (isDefaultAccount(step.object)) return void (await target.api.patch(path, step.object, asRestore))
   const found = await target.api.get<AnyObject>(path)
   if (found.metadata.deletionTimestamp) throw new Error('it is still being deleted')
   if (step.volume) return adoptClaim(target, step, found)
@@ -133,13 +139,13 @@ async function restoreStatus(api: KubeApi, path: string, { item }: Step): Promis
   const status = { ...past.status, observedGeneration: undefined }
   // A resource without a status subresource got its status when it was created.
   if (resource.isCustom)
-    return void (await api.patch(`${path}/status`, { status }).catch(ignoreKubeReason('NotFound')))
+    return void (await api.patch(`${path}/status`, { status }, asRestore).catch(ignoreKubeReason('NotFound')))
   if (!isFinishedJob(past)) return
   const live = await api.get<AnyObject>(path)
   const finished = isFinishedJob(live)
     ? live
-    : await api.patch<AnyObject>(`${path}/status`, { status: withInterimCondition(status) })
-  if (isFinishedJob(finished)) await api.patch(path, { spec: { suspend: past.spec?.['suspend'] } })
+    : await api.patch<AnyObject>(`${path}/status`, { status: withInterimCondition(status) }, asRestore)
+  if (isFinishedJob(finished)) await api.patch(path, { spec: { suspend: past.spec?.['suspend'] } }, asRestore)
 }
 
 /** The apiserver requires an interim condition before the final one. Jobs from before Kubernetes 1.31 lack it. Pure. */
@@ -157,7 +163,7 @@ function withInterimCondition({ conditions = [], ...status }: NonNullable<AnyObj
  * the garbage collector would delete the object.
  * @returns the missing owners
  */
-export async function finish(target: Target, step: Step): Promise<string[]> {
+export async function finish(target: Target, step: Step, outcome: Outcome): Promise<string[]> {
   const { api, namespace, resources } = target
   const former = step.item.object.metadata.ownerReferences ?? []
   // Its controller may have deleted it by now.
@@ -186,9 +192,14 @@ export async function finish(target: Target, step: Step): Promise<string[]> {
     annotations: { [unfinished]: missing.length === 0 ? null : lacksOwners },
   }
   const lacksLimits = limitsClaims(step.item.object) && metadata.annotations?.[unfinished] !== lacksOwners
-  await api.patch(pathIn(target, step), {
-    metadata: changes,
-    ...(lacksLimits && { spec: step.item.object.spec }),
-  })
+  await api.patch(
+    pathIn(target, step),
+    {
+      metadata: changes,
+      ...(lacksLimits && { spec: step.item.object.spec }),
+    },
+    asRestore,
+  )
+  await restoreFieldOwners(target, step, outcome)
   return missing
 }

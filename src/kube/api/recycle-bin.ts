@@ -3,9 +3,8 @@ import { timestamp } from '../../base/time-limit.ts'
 import {
   type BinAction,
   type BinVolume,
-  isExpiring,
-  isInBin,
   isMarked,
+  markedUidKey,
   postponedKey,
   recycleBinKey,
 } from '../../core/plan/recycle-bin.ts'
@@ -19,44 +18,6 @@ export const readMarkedVolumes = (api: Pick<KubeApi, 'each'>): Promise<Persisten
   collect(api, `${volumes}?labelSelector=${recycleBinKey}`, (volume: PersistentVolume) =>
     isMarked(volume) ? [volume] : [],
   )
-
-/**
- * The names of the volumes in the bin whose storage another PV needs for longer. The usual way to reuse a retained
- * volume is to create a new PV for it, and expiring the old one would delete the new one's data.
- */
-export async function readSharedVolumes(api: Pick<KubeApi, 'each'>): Promise<Set<string | undefined>> {
-  const lastUseMs = new Map<string, number>()
-  const held = await collect(api, volumes, (volume: PersistentVolume) => {
-    const storage = storageOf(volume)
-    if (!storage) return []
-    const untilMs = usedUntilMs(volume)
-    lastUseMs.set(storage, Math.max(untilMs, lastUseMs.get(storage) ?? 0))
-    return isInBin(volume) ? [{ name: volume.metadata?.name, storage, untilMs }] : []
-  })
-  const shared = held.filter(({ storage, untilMs }) => untilMs !== lastUseMs.get(storage))
-  return new Set(shared.map(({ name }) => name))
-}
-
-/** A volume that a restore has reserved comes after the released ones, and before those outside the bin. */
-function usedUntilMs(volume: PersistentVolume): number {
-  if (!isInBin(volume)) return Number.POSITIVE_INFINITY
-  return (isExpiring(volume) && Date.parse(volume.status?.lastPhaseTransitionTime ?? '')) || Number.MAX_VALUE
-}
-
-/** How many fields of these drivers' volume handles identify the directory. The PV's name may follow. */
-const directoryFields = new Map([
-  ['nfs.csi.k8s.io', 3],
-  ['smb.csi.k8s.io', 2],
-])
-
-function storageOf({ spec: { csi, nfs, local, hostPath, nodeAffinity } = {} }: PersistentVolume) {
-  if (csi) return `${csi.driver} ${csi.volumeHandle?.split('#', directoryFields.get(csi.driver ?? ''))}`
-  if (nfs) return `${nfs.server}:${nfs.path}`
-  const path = (local ?? hostPath)?.path
-  const terms = nodeAffinity?.required?.nodeSelectorTerms ?? []
-  const nodes = terms.flatMap(({ matchExpressions = [] }) => matchExpressions.map(({ values }) => values))
-  return path && [path, ...nodes].join(' ')
-}
 
 /** @returns false, and changes nothing, if the volume has changed since it was read, or would expire while claimed */
 export async function changeVolume(api: KubeApi, volume: BinVolume, action: BinAction): Promise<boolean> {
@@ -85,12 +46,21 @@ export async function isClaimed(api: KubeApi, { metadata, spec }: BinVolume): Pr
   return uid ? claim.metadata?.uid === uid : (claim.spec?.volumeName || metadata?.name) === metadata?.name
 }
 
-function patchFor({ spec }: BinVolume, action: BinAction): Partial<Record<keyof BinVolume, object>> {
-  const unmarked = { labels: { [recycleBinKey]: null }, annotations: { [postponedKey]: null } }
+function patchFor(
+  { metadata, spec }: BinVolume,
+  action: BinAction,
+): Partial<Record<keyof BinVolume, object>> {
+  const unmarked = {
+    labels: { [recycleBinKey]: null },
+    annotations: { [postponedKey]: null, [markedUidKey]: null },
+  }
   switch (action.kind) {
     case 'mark':
       return {
-        metadata: { labels: { [recycleBinKey]: action.retention } },
+        metadata: {
+          labels: { [recycleBinKey]: action.retention },
+          annotations: { [markedUidKey]: metadata?.uid },
+        },
         spec: { persistentVolumeReclaimPolicy: 'Retain' },
       }
     case 'unmark':

@@ -233,5 +233,9 @@ async function describeBudgets(api: DrainApi, pod: LeavingPod): Promise<string> 
     return `${nameOf(pod)} has several PodDisruptionBudgets (${names}), so Kubernetes cannot evict it`
   const { currentHealthy = 0, desiredHealthy = 0 } = only.status ?? {}
   const noPlace = canSchedule(pod, nodes) ? '' : ', and no other node can run its pods'
-  return `PodDisruptionBudget ${names} protects ${nameOf(pod)}: it needs ${desiredHealthy} healthy and has ${currentHealthy}${noPlace}`
+  // Longhorn protects the last replica of a volume, even of one whose PVC is deleted.
+  const ofStorage = pod.labels['longhorn.io/component']
+    ? '. It may hold the last replica of a volume, such as one in `holdfast recycle-bin list`'
+    : ''
+  return `PodDisruptionBudget ${names} protects ${nameOf(pod)}: it needs ${desiredHealthy} healthy and has ${currentHealthy}${noPlace}${ofStorage}`
 }

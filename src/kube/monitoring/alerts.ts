@@ -165,6 +165,14 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
       section: 'backups-are-missing',
     },
     {
+      alert: 'HoldfastRecycleBinLarge',
+      severity: 'warning',
+      expr: `max(holdfast_recycle_bin_bytes{${own}}) > clamp_min(max(holdfast_bound_volume_bytes{${own}}), 100 * 2^30)`,
+      for: '1h',
+      summary: 'The recycle bin holds more than 100 GiB, and more than the volumes in use.',
+      section: 'the-recycle-bin-is-large',
+    },
+    {
       alert: 'HoldfastCertificateExpires',
       severity: 'warning',
       expr: `min by (file) (holdfast_certificate_expiry_timestamp_seconds{${own}}) - time() < ${certificateDays} * 86400`,

@@ -39,6 +39,10 @@ export const metricHelp = {
   holdfast_certificate_expiry_timestamp_seconds: 'Expiry time of each certificate on this master.',
   holdfast_trial_result: '1 for the result of each step in the last smoke test.',
   holdfast_trial_timestamp_seconds: 'Time at which the last smoke test finished.',
+  holdfast_recycle_bin_volumes:
+    'Number of volumes in the recycle bin. Only the coordinating master reports it.',
+  holdfast_recycle_bin_bytes: 'Capacity of the volumes in the recycle bin.',
+  holdfast_bound_volume_bytes: 'Capacity of the bound volumes, except those with their own Retain policy.',
   holdfast_agent_resident_memory_bytes: 'Resident memory size of the agent.',
 } as const
 

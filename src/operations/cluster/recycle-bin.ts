@@ -5,10 +5,12 @@ import { InvalidInputError, interrupted, messageOf, type Problem, warning } from
 import { mapLimit } from '../../base/pool.ts'
 import { timestamp } from '../../base/time-limit.ts'
 import { describeLoss } from '../../core/plan/data-loss.ts'
-import { claimNameOf, deadlineOf, isInBin, recycleBinKey } from '../../core/plan/recycle-bin.ts'
+import { claimNameOf, crowdedOut, deadlineOf, isInBin, recycleBinKey } from '../../core/plan/recycle-bin.ts'
+import { isCopy, whyItStays } from '../../core/plan/volume-history.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { PersistentVolume } from '../../kube/api/objects.ts'
-import { changeVolume, isClaimed, readMarkedVolumes, readSharedVolumes } from '../../kube/api/recycle-bin.ts'
+import { changeVolume, isClaimed, readMarkedVolumes } from '../../kube/api/recycle-bin.ts'
+import { readSharedVolumes } from '../../kube/api/shared-storage.ts'
 
 export interface RecycledVolume {
   name: string
@@ -17,8 +19,10 @@ export interface RecycledVolume {
   storageClass?: string
   /** A Kubernetes quantity. */
   capacity: string
-  /** Missing while a restore has reserved it. */
+  /** Missing if it stays, or while a restore has reserved it. */
   expiresAt?: string
+  /** Why it does not expire. */
+  staysBecause?: string
 }
 
 /** By default, every volume in the bin. */
@@ -30,38 +34,52 @@ export interface BinSelection {
 const writesAtOnce = 8
 const unmarkAttempts = 5
 
-function summarize(volume: PersistentVolume): RecycledVolume {
-  const { metadata, spec } = volume
-  const deadlineMs = deadlineOf(volume, Date.parse)
-  return {
-    name: metadata?.name ?? '',
-    claim: claimNameOf(volume),
-    ...(spec?.storageClassName && { storageClass: spec.storageClassName }),
-    capacity: String(spec?.capacity?.['storage'] ?? ''),
-    ...(deadlineMs !== undefined && { expiresAt: timestamp(deadlineMs) }),
-  }
+interface Held {
+  volume: PersistentVolume
+  summary: RecycledVolume
+  /** Deleting it could destroy the data of another PV, in this cluster or another. */
+  mayBeShared: boolean
 }
 
-async function readBin(api: KubeApi, { namespace, volume }: BinSelection = {}): Promise<PersistentVolume[]> {
-  const found = (await readMarkedVolumes(api))
-    .filter(isInBin)
+/** @throws InvalidInputError if the selected volume is not in the bin */
+async function readBin(api: KubeApi, { namespace, volume: name }: BinSelection = {}): Promise<Held[]> {
+  const all = (await readMarkedVolumes(api)).filter(isInBin)
+  const found = all
     .filter(({ spec }) => namespace === undefined || spec?.claimRef?.namespace === namespace)
-    .filter(({ metadata }) => volume === undefined || metadata?.name === volume)
-  if (volume !== undefined && found.length === 0)
+    .filter(({ metadata }) => name === undefined || metadata?.name === name)
+    .sort((one, other) => claimNameOf(one).localeCompare(claimNameOf(other)))
+  if (name !== undefined && found.length === 0)
     throw new InvalidInputError(
-      `The recycle bin has no volume "${volume}"${namespace === undefined ? '' : ` from the namespace ${namespace}`}`,
+      `The recycle bin has no volume "${name}"${namespace === undefined ? '' : ` from the namespace ${namespace}`}`,
       [],
       'Nothing was changed. See `holdfast recycle-bin list`.',
     )
-  return found.sort((one, other) => claimNameOf(one).localeCompare(claimNameOf(other)))
+  if (found.length === 0) return []
+  const [crowded, shared] = [crowdedOut(all, Date.parse), await readSharedVolumes(api)]
+  return found.map((volume) => {
+    const { metadata, spec } = volume
+    const user = shared.get(metadata?.name)
+    const staysBecause = user ? `${user} may use its storage` : whyItStays(volume, Date.parse)
+    const deadlineMs = staysBecause ? undefined : deadlineOf(volume, Date.parse, crowded.has(volume))
+    const summary = {
+      name: metadata?.name ?? '',
+      claim: claimNameOf(volume),
+      ...(spec?.storageClassName && { storageClass: spec.storageClassName }),
+      capacity: String(spec?.capacity?.['storage'] ?? ''),
+      ...(deadlineMs !== undefined && { expiresAt: timestamp(deadlineMs) }),
+      ...(staysBecause && { staysBecause }),
+    }
+    return { volume, summary, mayBeShared: !!user || isCopy(volume, Date.parse) }
+  })
 }
 
 /** @throws InvalidInputError if the selected volume is not in the bin */
 export const listBin = async (api: KubeApi, selection: BinSelection): Promise<RecycledVolume[]> =>
-  (await readBin(api, selection)).map(summarize)
+  (await readBin(api, selection)).map(({ summary }) => summary)
 
 /**
- * Expires volumes now, so that their provisioners delete them. Skips any that change meanwhile or are in use again.
+ * Expires volumes now, so that their provisioners delete them. Skips any that change meanwhile, are in use again or may
+ * be shared. One that someone else has changed has to be selected by name.
  * @throws InvalidInputError if the selected volume is not in the bin
  */
 export async function emptyBin(
@@ -70,13 +88,13 @@ export async function emptyBin(
   { stop, isDryRun = false }: { stop?: AbortSignal; isDryRun?: boolean } = {},
 ): Promise<Record<'volumes' | 'skipped', RecycledVolume[]>> {
   const found = await readBin(api, selection)
-  const shared = await readSharedVolumes(api)
-  const isDone = await mapLimit(found, writesAtOnce, async (volume) => {
+  const isDone = await mapLimit(found, writesAtOnce, async ({ volume, summary, mayBeShared }) => {
     if (stop?.aborted) throw interrupted('`holdfast recycle-bin list` shows the remaining volumes.')
-    if (shared.has(volume.metadata?.name)) return false
+    if (mayBeShared || (summary.staysBecause && selection.volume === undefined)) return false
     return isDryRun ? !(await isClaimed(api, volume)) : changeVolume(api, volume, { kind: 'expire' })
   })
-  const those = (done: boolean) => found.filter((_, index) => isDone[index] === done).map(summarize)
+  const those = (done: boolean) =>
+    found.filter((_, index) => isDone[index] === done).map(({ summary }) => summary)
   return { volumes: those(true), skipped: those(false) }
 }
 
@@ -90,10 +108,10 @@ export async function leftoverWarnings(
   deleted: readonly string[] = [],
 ): Promise<Problem[]> {
   const left = (await readBin(api)).filter(
-    (volume) => !deleted.includes(diskOf(volume) ?? folderOf(volume) ?? ''),
+    ({ volume }) => !deleted.includes(diskOf(volume) ?? folderOf(volume) ?? ''),
   )
   if (left.length === 0) return []
-  const names = left.map(summarize).map(({ name, claim, capacity }) => `${name} (${claim}, ${capacity})`)
+  const names = left.map(({ summary: { name, claim, capacity } }) => `${name} (${claim}, ${capacity})`)
   const volumes = describeLoss(names.map((name) => ({ kind: 'volume', name })))
   return [
     warning(
@@ -114,10 +132,12 @@ export const unreadBinWarning = (reason: unknown, remedy: string): Problem =>
 /** For a cluster that Holdfast no longer manages. */
 export const howToUnmark = `find the volumes with \`kubectl get pv -l '${recycleBinKey},${recycleBinKey}!=false'\` and set their reclaim policy to Delete`
 
-/** Restores `Delete` on the volumes in use, and deletes no data. Stop the agents first, or they mark them again. */
+/** Restores `Delete` on the untouched volumes in use, and deletes no data. Stop the agents first, or they mark them again. */
 export async function removeBin(api: KubeApi): Promise<void> {
   for (let attempt = 0; ; attempt++) {
-    const inUse = (await readMarkedVolumes(api)).filter((volume) => !isInBin(volume))
+    const inUse = (await readMarkedVolumes(api)).filter(
+      (volume) => !isInBin(volume) && !whyItStays(volume, Date.parse),
+    )
     if (inUse.length === 0) break
     if (attempt === unmarkAttempts) throw new Error('An agent is still marking volumes.')
     await mapLimit(inUse, writesAtOnce, (volume) => changeVolume(api, volume, { kind: 'unmark' }))

@@ -190,9 +190,11 @@ export function bucketObjects(
       return answer.status === 412 ? 'exists' : 'damaged'
     },
     async remove(name) {
-      const { text } = await ask(name, { method: 'DELETE' }, [200, 204, 404, 'AccessDenied'])
-      if (awsError(text).code !== 'AccessDenied') return
-      throw new DeletionDeniedError('backups-unavailable', `${location} denies deletion (AccessDenied)`, {
+      const answer = await ask(name, { method: 'DELETE' }, [200, 204, 403, 404, 409])
+      if (![403, 409].includes(answer.status)) return
+      // Each provider has its own code for a locked object. Bad credentials fail every other request too.
+      const { code } = awsError(answer.text)
+      throw new DeletionDeniedError('backups-unavailable', `${location} denies deletion (${code})`, {
         remedy: 'Use credentials that allow s3:DeleteObject.',
       })
     },

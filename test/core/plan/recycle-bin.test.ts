@@ -4,18 +4,31 @@ import { nodeLosses } from '../../../src/agent/workloads/dead-nodes.ts'
 import { recycleBinCheck } from '../../../src/control-plane/checks/recycle-bin.ts'
 import { dataLoss } from '../../../src/core/plan/data-loss.ts'
 import {
+  crowdedOut,
+  deadlineOf,
   decideVolume,
+  isExcludedClass,
+  markedUidKey,
   postponedKey,
   recycleBinKey,
   summarizeClaim,
 } from '../../../src/core/plan/recycle-bin.ts'
+import { whyItStays } from '../../../src/core/plan/volume-history.ts'
 import { readNodeData } from '../../../src/kube/api/node-data.ts'
-import { readSharedVolumes } from '../../../src/kube/api/recycle-bin.ts'
+import { readSharedVolumes, sharedVolumes } from '../../../src/kube/api/shared-storage.ts'
 
 const nowMs = Date.now()
 const inHours = (hours: number): number => nowMs + hours * 3_600_000
 const stamp = (hours: number | null) => (hours === null ? undefined : new Date(inHours(hours)).toISOString())
 const onNode = { matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['a'] }] }
+
+const entry = (manager: string, fieldsV1: object, hours = -1000) => ({
+  manager,
+  fieldsV1,
+  time: stamp(hours),
+})
+const label = (key: string) => ({ 'f:metadata': { 'f:labels': { '.': {}, [`f:${key}`]: {} } } })
+const marking = entry('holdfast', label(recycleBinKey))
 
 const volume = ({
   phase = 'Released',
@@ -26,6 +39,9 @@ const volume = ({
   postponed = null,
 } = {}) => ({
   metadata: {
+    uid: 'own',
+    creationTimestamp: stamp(-1000),
+    managedFields: [marking],
     labels: mark ? { [recycleBinKey]: mark } : {},
     annotations: { [postponedKey]: stamp(postponed) },
   },
@@ -59,6 +75,7 @@ test.each([
   ['excluded later', {}, { claim: 'excluded' }, 'unmark'],
   ['whose excluded PVC has just been deleted', unmarked, { claim: 'missing' }, undefined],
   ['with the bin off', {}, off, 'unmark'],
+  ['that someone has touched, with the bin off', {}, { ...off, isTouched: true }, undefined],
   ['whose PVC has just been deleted, with the bin off', {}, { ...off, claim: 'missing' }, undefined],
 ])('a bound volume: %s', (_, fields, situation, kind) => {
   expect(decide({ phase: 'Bound', ...fields }, { claim: 'included', ...situation })?.kind).toBe(kind)
@@ -74,6 +91,7 @@ test.each([
   ['already being deleted', unmarked, {}, undefined],
   ['with a malformed mark', { at: -72, mark: 'keep' }, {}, undefined],
   ['whose storage another PV uses', { at: -500, postponed: -5 }, { isShared: true }, 'postpone'],
+  ['that someone has touched', { at: -72 }, { isTouched: true }, undefined],
   ['being restored', { at: -72, uid: '' }, {}, undefined],
   ['being bound', { at: -72 }, { claim: 'included' }, undefined],
   ['left by a killed restore', { at: -72, uid: '', phase: 'Available' }, {}, undefined],
@@ -111,7 +129,129 @@ test.each([
     spec: { ...one.spec, csi: { driver, volumeHandle: handle.replace('NAME', name) } },
   }))
 
-  expect([...(await readSharedVolumes({ each: async (_, use) => volumes.forEach(use) }))]).toEqual(kept)
+  expect([...(await readSharedVolumes({ each: async (_, use) => volumes.forEach(use) })).keys()]).toEqual(
+    kept,
+  )
+})
+
+const creation = { 'f:spec': { 'f:accessModes': {} } }
+const provisioning = {
+  ...creation,
+  'f:metadata': { 'f:annotations': { 'f:pv.kubernetes.io/provisioned-by': {} } },
+}
+
+test.each([
+  [
+    'was provisioned, bound and resized',
+    [
+      entry('any-driver', provisioning, -3),
+      entry('kube-controller-manager', label('a')),
+      entry('csi-resizer', label('b')),
+    ],
+    false,
+  ],
+  ['has a note of its driver', [entry('longhorn-manager', label('longhorn.io/error'), -3)], false],
+  ['has a finalizer', [entry('guard', { 'f:metadata': { 'f:finalizers': { 'v:"a/b"': {} } } }, -3)], false],
+  ['was created by hand', [entry('kubectl-create', creation)], false],
+  ['was applied again', [entry('kubectl-client-side-apply', creation, -3)], true],
+  [
+    'was labelled by an operator',
+    [entry('tidb-controller-manager', label('tidb.pingcap.com/pod-name'))],
+    true,
+  ],
+  [
+    'has a second owner of its policy',
+    [entry('helm', { 'f:spec': { 'f:accessModes': {}, 'f:persistentVolumeReclaimPolicy': {} } })],
+    true,
+  ],
+])('whether a volume stays that %s', (_, entries, stays) => {
+  const one = volume()
+  one.metadata.managedFields.push(...entries)
+  one.spec.csi = { driver: 'driver.longhorn.io' }
+
+  expect(whyItStays(one, Date.parse) !== undefined).toBe(stays)
+})
+
+test.each([
+  ['with the UID of the original', { annotations: { [markedUidKey]: 'other' } }],
+  ["of an earlier release's volume, by Velero", { creationTimestamp: stamp(-5) }],
+  [
+    "of an earlier release's volume, by kubectl",
+    { managedFields: [entry('kubectl-create', label(recycleBinKey))] },
+  ],
+])('a copy stays: %s', (_, metadata) => {
+  const one = volume()
+
+  expect(whyItStays({ ...one, metadata: { ...one.metadata, ...metadata } }, Date.parse)).toContain('copy')
+})
+
+const ceph = (volumeHandle: string, volumeAttributes = {}) => ({
+  csi: { driver: 'ceph', volumeHandle, volumeAttributes },
+})
+const nfs = (path: string, server = 'nas') => ({ nfs: { server, path } })
+const disk = (node: string) => ({
+  local: { path: '/mnt/a' },
+  nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions: [{ values: [node] }] }] } },
+})
+
+test.each([
+  ['a static CephFS PV', ceph('1', { subvolumePath: '/v/a' }), ceph('2', { rootPath: '/v/a' }), true],
+  ['a static RBD PV', ceph('1', { imageName: 'csi-vol-1' }), ceph('csi-vol-1'), true],
+  [
+    'another image of the pool',
+    ceph('1', { imageName: 'a', pool: 'p' }),
+    ceph('2', { imageName: 'b', pool: 'p' }),
+    false,
+  ],
+  [
+    'a plain NFS PV',
+    { csi: { driver: 'nfs.csi.k8s.io', volumeHandle: 'nas#share#db##' } },
+    nfs('/share/db', '192.0.2.1'),
+    true,
+  ],
+  ['a trailing slash', nfs('/share/db'), nfs('/share/db/'), true],
+  ['a directory inside', nfs('/share/shop'), nfs('/share/shop/db'), true],
+  ['a directory with a longer name', nfs('/share/db'), nfs('/share/db2'), false],
+  ["the provisioner's own share", nfs('/share/db'), nfs('/share'), false],
+  ['the share, mounted afterwards', nfs('/share/db'), nfs('/share'), true, 0],
+  ['the same path on another node', disk('a'), disk('b'), false],
+  ['the same path on any node', disk('a'), { hostPath: { path: '/mnt/a' } }, true],
+])('whether storage may be shared with %s', (_, source, other, isShared, createdAt = -2000) => {
+  const old = volume()
+  const volumes = [
+    { ...old, metadata: { ...old.metadata, name: 'old' }, spec: { ...old.spec, ...source } },
+    { metadata: { name: 'new', creationTimestamp: stamp(createdAt) }, spec: other },
+  ]
+
+  expect([...sharedVolumes(volumes)]).toEqual(isShared ? [['old', 'new']] : [])
+})
+
+test('thousands of short-lived volumes stay for an hour, and push out no other', () => {
+  const lived = (hours: number, name: string) => {
+    const one = volume({ at: 0 })
+    return { ...one, metadata: { ...one.metadata, name, creationTimestamp: stamp(-hours) } }
+  }
+  const many = (count: number, hours: number) =>
+    Array.from({ length: count }, (_, at) => lived(hours, `${hours}-${at}`))
+  const keptHours = (volumes) => {
+    const crowded = crowdedOut(volumes, Date.parse)
+    const hours = volumes.map((one) => (deadlineOf(one, Date.parse, crowded.has(one)) - nowMs) / 3_600_000)
+    return Object.fromEntries([...Map.groupBy(hours, (one) => one)].map(([one, all]) => [one, all.length]))
+  }
+
+  expect(keptHours([...many(3000, 0.1), ...many(100, 500), lived(3, 'db')])).toEqual({ 1: 2981, 72: 120 })
+  expect(keptHours(many(30, 24))).toEqual({ 24: 10, 72: 20 })
+})
+
+test('a fixed pool of disks has to opt in', () => {
+  const pool = { provisioner: 'kubernetes.io/no-provisioner' }
+  const optedIn = { ...pool, metadata: { annotations: { [recycleBinKey]: 'true' } } }
+
+  expect([pool, optedIn, { provisioner: 'disks.example.com' }].map(isExcludedClass)).toEqual([
+    true,
+    false,
+    false,
+  ])
 })
 
 test('a plan names local volumes in the bin, but only one that is being restored prevents a repair', async () => {

@@ -17,6 +17,7 @@ const factsOf = (volumes, facts = {}) =>
     live: new Map([['namespace/shop', { metadata: { creationTimestamp: '2026-02' } }]]),
     chosenVolumes: [],
     releasedBefore: [],
+    recreatedVolumes: [],
     ...facts,
   }) as never
 
@@ -25,6 +26,7 @@ test.each([
   ['was reserved by a run that was killed', [volume('pv', { uid: undefined })], {}, 'pv'],
   ['is gone', [], {}, undefined],
   ['is gone, unlike that of a namesake', [volume('other')], {}, undefined],
+  ['was wiped and offered again', [{ ...volume('pv'), spec: {} }], { recreatedVolumes: ['pv'] }, undefined],
   ['is being deleted', [volume('pv', {}, 'Delete')], {}, undefined],
   ['has another claim', [volume('pv', { name: 'other' })], {}, undefined],
   ['is not the chosen one', [volume('pv'), volume('other')], { chosenVolumes: ['other'] }, 'other'],
@@ -65,3 +67,10 @@ test.each(['old', 'new'])(
     expect(check({ allowsEmpty: true })).toEqual({ warning: expect.stringContaining('--volumes old') })
   },
 )
+
+test('a claim that has taken a wiped disk of the same name does not count as restored', () => {
+  const check = (recreatedVolumes) =>
+    checkClaim(claim('pv'), claim('pv'), factsOf([volume('pv')], { recreatedVolumes }))
+
+  expect([check([]), check(['pv'])]).toEqual([{}, { obstacle: expect.stringContaining('--empty-volumes') }])
+})

@@ -25,6 +25,7 @@ function plan(past, { live = [], ...facts } = {}) {
     volumes: new Map(),
     chosenVolumes: [],
     releasedBefore: [],
+    recreatedVolumes: [],
     snapshotContents: [],
     nowMs: 100_000,
     ...facts,

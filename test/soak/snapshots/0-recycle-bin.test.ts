@@ -206,6 +206,42 @@ test('a volume does not expire while another PV refers to its storage', async ()
   await becomes('moved', 'Released Delete')
 })
 
+test('a copy, and a volume that an operator has labelled, stay and are listed', async () => {
+  spec.recycleBin = { retention: '6s' }
+  for (const name of ['plain', 'labelled', 'original']) await provision(name, 'Bound Retain 6s')
+  await live.kubectl('label pv labelled --field-manager=tidb-controller-manager tidb.pingcap.com/store-id=1')
+  const { metadata, spec: source } = await read('original')
+  const { labels, annotations, managedFields } = metadata
+  // As Velero restores it into another cluster, which cannot see that the storage is in use.
+  await live.api.create(volumes, {
+    metadata: { name: 'restored', labels, annotations },
+    spec: {
+      ...source,
+      ...common('restored'),
+      claimRef: undefined,
+      csi: { ...source.csi, volumeHandle: 'far' },
+    },
+  })
+  await live.api.patch(`${volumes}/restored`, { metadata: { managedFields } })
+  await claim('restored')
+  await becomes('restored', 'Bound Retain 6s')
+
+  for (const name of ['labelled', 'restored', 'plain']) await release(name, 'Released Retain 6s')
+
+  await becomes('plain', 'Released Delete')
+  expect(await command('list')).toMatch(
+    /labelled .* never .tidb-controller-manager.*restored .* never .*copy/s,
+  )
+  expect((await emptyBin(live.api, {})).volumes).toEqual([])
+  expect((await emptyBin(live.api, { volume: 'restored' })).volumes).toEqual([])
+  await emptyBin(live.api, { volume: 'labelled' })
+  await becomes('labelled', 'Released Delete')
+  await becomes('restored', 'Released Retain 6s')
+  await live.api.delete(`${volumes}/restored`)
+  spec.recycleBin = {}
+  await becomes('db', 'Bound Retain 72h')
+})
+
 test('turning it off unmarks volumes in use, and the others expire on schedule', async () => {
   await provision('long').then(() => release('long'))
   spec.recycleBin = { retention: '6s' }

@@ -58,6 +58,14 @@ const cases = {
     },
     [],
   ],
+  'the recycle bin outgrows the volumes in use': [
+    {},
+    {
+      'holdfast_recycle_bin_bytes{}': always(300 * 2 ** 30),
+      'holdfast_bound_volume_bytes{}': always(200 * 2 ** 30),
+    },
+    ['RecycleBinLarge'],
+  ],
   'a master stays down': [twoOfThree, {}, masterDown],
   'an apiserver stays down': [{}, { 'holdfast_apiserver_ready{}': always(0) }, masterDown],
   'etcd is stopped on purpose': [
