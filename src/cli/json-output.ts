@@ -379,7 +379,14 @@ type Inspection = {
   }[]
   zones: { name: string; survives: Survives }[]
   // Absent with --no-applications. unseen: unreadable resources. skipped: the platform's namespaces
-  applications?: { total: number; atRisk: InspectedApplication[]; unseen: string[]; skipped?: string[] }
+  applications?: {
+    total: number
+    atRisk: InspectedApplication[]
+    unseen: string[]
+    skipped?: string[]
+    notes?: string[]
+    dns?: string // the outlook for cluster DNS after the worst loss that stops it
+  }
 }
 type Survives = 'yes' | 'no' | 'unknown'
 
@@ -387,7 +394,7 @@ type InspectedApplication = {
   name: string // NAMESPACE/NAME
   kind: string
   exposedBy: string[]
-  down: boolean // no replica is ready now
+  down: boolean // no replica is ready now, or too few for its quorum
   accepted: boolean
   title: string
   evidence: string[]
@@ -397,6 +404,7 @@ type InspectedApplication = {
     loss: 'node' | 'zone'
     name: string
     remaining: number // ready replicas
+    losesQuorum?: true
     comesBack: 'yes' | 'probably' | 'unknown' | 'after-fencing' | 'no'
     seconds?: number // until the replacement is created
     outlook: string

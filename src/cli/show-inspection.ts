@@ -3,14 +3,15 @@ import { printable } from '../base/printable.ts'
 import type { Application, Applications } from '../features/inspect/applications/outcome.ts'
 import { noWorkerLeft } from '../features/inspect/applications/recovery.ts'
 import { shownApplications } from '../features/inspect/applications/shown.ts'
+import { fateOf, summaryLines } from '../features/inspect/applications/summary.ts'
 import { someOf } from '../features/inspect/finding.ts'
 import type { Inspection } from '../features/inspect/report.ts'
 import { detailsOf, marks, shownFindings, summaryOf, verdictWords } from '../features/inspect/words.ts'
-import { andList, counted } from '../spec/nearest.ts'
+import { andList, counted, truncated } from '../spec/nearest.ts'
 import type { Colours } from './colours.ts'
 import { asText } from './print.ts'
 
-export function inspectionText(inspection: Inspection, colours: Colours): string {
+export function inspectionText(inspection: Inspection, colours: Colours, showsAll = false): string {
   const { bold, dim, red, green, yellow } = colours
   const { applications } = inspection
   const cluster = printable(inspection.cluster)
@@ -25,9 +26,18 @@ export function inspectionText(inspection: Inspection, colours: Colours): string
     unknown: yellow,
     note: dim,
   }
-  const verdicts = Object.entries(inspection.survives).map(
-    ([kind, verdict]) => `any ${kind} ${tones[verdict](verdictWords[verdict])}`,
+  const failing = Object.entries(inspection.survives).flatMap(([kind, verdict]) =>
+    verdict === 'no' ? kind : [],
   )
+  const ofDns = failing.filter((kind) => failsOnlyDns(inspection, kind))
+  const dnsNote = ` (${['DNS', applications?.dns].filter(Boolean).join(', ')})`
+  const verdicts = Object.entries(inspection.survives).map(
+    ([kind, verdict]) =>
+      `any ${kind} ${tones[verdict](verdictWords[verdict])}${ofDns.includes(kind) ? dnsNote : ''}`,
+  )
+  const subject = ofDns.length > 0 ? 'cluster' : 'control plane'
+  const indent = ' '.repeat(cluster.length + 2)
+  const isDump = inspection.findings.some(({ check }) => check === 'dump')
   const linesOf = (one: Inspection['findings'][number]) => [
     `${tones[one.severity](marks[one.severity])} ${printable(one.title)}`,
     ...detailsOf(one, inspection).map((line) => `    ${dim(printable(line))}`),
@@ -37,13 +47,27 @@ export function inspectionText(inspection: Inspection, colours: Colours): string
     severity === 'failure' ? 'failures' : 'others',
   )
   return asText([
-    `${bold(cluster)}: the control plane survives the loss of: ${verdicts.join(' · ')}`,
-    ...(applications ? [' '.repeat(cluster.length + 2) + applicationsVerdict(applications, colours)] : []),
+    `${bold(cluster)}: the ${subject} survives the loss of: ${verdicts.join(' · ')}`,
+    ...(applications ? [indent + applicationsVerdict(applications, colours)] : []),
+    ...(applications && isLong(applications)
+      ? summaryLines(applications.atRisk).map((line) => indent + printable(line))
+      : []),
     dim(printable(summaryOf(inspection))),
     ...failures.flatMap(linesOf),
-    ...(applications ? applicationLines(applications, colours) : []),
+    ...(applications ? applicationLines(applications, colours, { showsAll, isDump }) : []),
     ...others.flatMap(linesOf),
   ])
+}
+
+/** @param kind `worker`, `master` or `zone` */
+function failsOnlyDns({ findings, nodes }: Inspection, kind: string): boolean {
+  const ofKind = new Set(nodes.flatMap(({ name, role }) => (role === kind ? name : [])))
+  const causes = findings.filter(
+    (one) =>
+      one.severity === 'failure' &&
+      (kind === 'zone' ? one.zones.length > 0 : one.nodes.some((name) => ofKind.has(name))),
+  )
+  return causes.length > 0 && causes.every(({ check }) => check === 'dns')
 }
 
 /** @param isStrict warnings and degraded add-ons count as failures */
@@ -64,7 +88,12 @@ export function inspectionExitCode(
   return isPartial || Object.values(survives).includes('unknown') ? exitCodes.unknown : exitCodes.ok
 }
 
-const maxShown = 20
+/** More entries than this are summarized, so that the report fits on a screen. */
+const maxDetailed = 3
+const maxTitles = 8
+
+const isLong = ({ atRisk }: Applications): boolean =>
+  atRisk.filter(({ accepted }) => !accepted).length > maxDetailed
 
 /** Continues the line with the verdicts. */
 function applicationsVerdict(
@@ -91,23 +120,36 @@ function sectionOf({ accepted, down, outages }: Application) {
 }
 
 export function applicationLines(
-  { atRisk, unseen, skipped }: Applications,
+  { atRisk, unseen, skipped, notes = [] }: Applications,
   { dim, red, yellow }: Colours,
+  { showsAll = false, isDump = false } = {},
 ): string[] {
   const { accepted, withAllWorkers, listed = [] } = Object.groupBy(shownApplications(atRisk), sectionOf)
   const names = (some: readonly Application[]) => printable(someOf(some.map(({ name }) => name)))
-  const lines = listed
-    .slice(0, maxShown)
-    .flatMap(({ title, evidence, remedy, commands }) => [
-      `${red(marks.failure)} ${printable(title)}`,
-      ...evidence.map((line) => `    ${dim(printable(line))}`),
-      `    Fix: ${printable(remedy)}`,
-      ...commands.map((command) => `      ${printable(command)}`),
-    ])
-  if (listed.length > maxShown)
-    lines.push(
-      `${red(marks.failure)} ${counted(listed.length - maxShown, 'more application')}; use --namespace, --html or -o json to see them`,
-    )
+  const failure = (text: string): string => `${red(marks.failure)} ${printable(text)}`
+  const detailed = ({ title, evidence, remedy, commands }: Application): string[] => [
+    failure(title),
+    ...evidence.map((line) => `    ${dim(printable(line))}`),
+    `    Fix: ${printable(remedy)}`,
+    ...commands.map((command) => `      ${printable(command)}`),
+  ]
+  const { returning = [], stuck = [] } = Object.groupBy(listed, (one) =>
+    fateOf(one) === 'yes' ? 'returning' : 'stuck',
+  )
+  const summarized = [
+    ...stuck.slice(0, maxTitles).map(({ title }) => failure(title)),
+    ...(stuck.length > maxTitles
+      ? [failure(`${stuck.length - maxTitles} more may not return by themselves`)]
+      : []),
+    ...(returning.length > 0 ? [failure(`These stop, and return by themselves: ${names(returning)}`)] : []),
+    '    Fix: Add --all or --namespace to see the evidence and the fix for each.',
+  ]
+  const lines = showsAll || listed.length <= maxDetailed ? listed.flatMap(detailed) : summarized
+  lines.push(
+    ...(showsAll ? notes : truncated(notes, maxDetailed)).map(
+      (note) => `${dim(marks.note)} ${printable(note)}`,
+    ),
+  )
   if (withAllWorkers)
     lines.push(`${dim(marks.note)} One loss takes all workers, and with them ${names(withAllWorkers)}`)
   if (accepted) lines.push(`${dim(marks.note)} Accepted risks: ${names(accepted)}`)
@@ -118,7 +160,7 @@ export function applicationLines(
   if (unseen.length > 0)
     lines.push(
       `${yellow(marks.unknown)} The applications report is partial: cannot see all ${andList(unseen)}`,
-      '    Fix: Run `holdfast inspect --print-role | kubectl apply -f -`. With --from, add them to the dump.',
+      `    Fix: ${isDump ? 'Add them to the dump.' : 'Run `holdfast inspect --print-role | kubectl apply -f -`.'}`,
     )
   return lines
 }

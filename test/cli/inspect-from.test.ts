@@ -1,8 +1,9 @@
+import { execFileSync } from 'node:child_process'
 import { Resolver } from 'node:dns/promises'
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { Socket } from 'node:net'
 import { dirname, join } from 'node:path'
-import { gzipSync } from 'node:zlib'
+import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { stringifyKubernetesYaml } from '../../src/base/kubernetes-yaml.ts'
 import { dumpCommand } from '../../src/features/inspect/dump/contents.ts'
@@ -170,7 +171,7 @@ test.each<[string, Files, RegExp]>([
   ['a table', 'NAME   STATUS\nw-a    Ready\n', /no Kubernetes Nodes/],
   ['a kubeconfig', 'apiVersion: v1\nkind: Config\nusers: []\n', /no Kubernetes Nodes/],
   ['binary data', Buffer.alloc(200_000, 0x81), /no Kubernetes Nodes/],
-  ['an archive', gzipSync(json(list(all))), /archive/],
+  ['a zip archive', Buffer.from('504b0304', 'hex'), /archive/],
   ['a huge object', `metadata: ${'x'.repeat(5e6)}`, /too large/],
   ['an invalid Node', json(as('Node', [{ metadata: { name: 7 } }])), /invalid Node/],
   ['two clusters', json([...all, ...kubernetes('1'), ...kubernetes('2')]), /several clusters/],
@@ -296,4 +297,51 @@ test.each([json, yaml])('null lists and maps in a dump count as absent (%#)', as
 
   expect(expected.report.nodes).toHaveLength(3)
   expect(actual).toEqual(expected)
+})
+
+test('reads archives without writing or following anything, and reports a truncated one', async () => {
+  write('bundle', {
+    'nodes.json': json(list(nodes, 'Node')),
+    'pods/all.yaml': yaml(list([...dns, web], 'Pod')),
+    'a.log': 'x'.repeat(1e6),
+  })
+  write('outside.json', json(as('Node', [{ ...nodes[0], metadata: { name: 'outside' } }])))
+  symlinkSync(join(cli.cwd, 'outside.json'), join(cli.cwd, 'bundle/link.json'))
+  const tar = (...flags: string[]) =>
+    execFileSync(
+      'tar',
+      ['-cP', '--transform=s,^,../,S', ...flags, 'nodes.json', 'link.json', 'pods', 'a.log'],
+      { cwd: join(cli.cwd, 'bundle'), maxBuffer: 1e7 },
+    )
+  const expected = await inspect(json(list(all)), '--assume-complete')
+  const files = readdirSync(cli.cwd)
+
+  for (const archive of [tar(), tar('-z'), tar('-J'), zstdCompressSync(tar()), gzipSync(json(list(all)))])
+    expect(await inspect(archive, '--assume-complete')).toEqual(expected)
+
+  expect(readdirSync(cli.cwd)).toEqual(files)
+  expect((await inspect(tar('-z').subarray(0, -300), '--assume-complete')).code).toBe(5)
+})
+
+test('a dump in two encodings is partial', async () => {
+  const wide = Buffer.from(`\ufeff${json(list(all))}`, 'utf16le')
+
+  expect((await inspect(wide, '--assume-complete')).code).toBe(0)
+  expect(
+    (await inspect(Buffer.concat([wide, Buffer.from(json(list([web], 'Pod')))]), '--assume-complete')).code,
+  ).toBe(5)
+})
+
+test('a manifest is ignored, and a pod on an unlisted Node is set aside', async () => {
+  const manifest = {
+    apiVersion: 'apps/v1',
+    kind: 'Deployment',
+    metadata: { name: 'sketch' },
+    spec: { replicas: 1 },
+  }
+  write('dump', json(list([...all, manifest, ...as('Pod', [pod('shop', 'late', 'w-new')])])))
+
+  const { applications } = JSON.parse((await cli.run(['inspect', '--from', 'dump', '-o', 'json'])).out)
+
+  expect(applications.atRisk.map(({ name }) => name)).toEqual(['shop/web'])
 })

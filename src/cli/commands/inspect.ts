@@ -20,6 +20,7 @@ interface InspectOptions extends CommonOptions {
   namespace?: string
   failOnApplications?: boolean
   strict?: boolean
+  all?: boolean
   html?: string
   printRole?: boolean
 }
@@ -41,11 +42,10 @@ export function registerInspect(program: CliCommand, cli: Cli): void {
     .option('--kubeconfig <file>', 'the kubeconfig (default: KUBECONFIG, or ~/.kube/config)')
     .option('--context <name>', 'kubeconfig context (default: the current one)')
     .addOption(
-      new Option('--from <path>', 'read a dump or a support bundle instead of the cluster').conflicts([
-        'kubeconfig',
-        'context',
-        'exec',
-      ]),
+      new Option(
+        '--from <path>',
+        'read a dump, a support bundle or its archive instead of the cluster',
+      ).conflicts(['kubeconfig', 'context', 'exec']),
     )
     .option('--assume-complete', 'with --from: what the dump lacks does not exist')
     .option('--exec', 'also query the etcd pod for its members, and kubelets for their endpoint')
@@ -61,6 +61,7 @@ export function registerInspect(program: CliCommand, cli: Cli): void {
         'failOnApplications',
       ]),
     )
+    .option('--all', 'show every application at risk with its fix, however many there are')
     .option('--strict', 'exit with 3 for warnings and degraded add-ons too')
     .option('--html <file>', 'also write the report as HTML')
     .option('--print-role', 'only print the ClusterRole that this command needs')
@@ -112,7 +113,7 @@ async function inspect(cli: Cli, options: InspectOptions): Promise<void> {
     const { inspectionPage } = await import('../../features/inspect/page.ts')
     await writePage(cli, resolve(cwd, options.html), inspectionPage(inspection))
   }
-  printResult(cli, options, inspection, inspectionText(inspection, cli.colours))
+  printResult(cli, options, inspection, inspectionText(inspection, cli.colours, options.all))
   cli.exitCode = inspectionExitCode(inspection, !!options.strict, options.failOnApplications)
 }
 

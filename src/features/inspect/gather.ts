@@ -16,6 +16,7 @@ import {
   settingsOf,
   sourcesOf,
 } from '../../kube/kubeadm/pod-clients.ts'
+import { guardsData } from '../../kube/scheduling/operators.ts'
 import { certificateInfo, certificatesIn } from '../../state/pki/certificates.ts'
 import {
   type Budget,
@@ -127,13 +128,13 @@ export async function gather(source: Source, { exec }: { exec: boolean }): Promi
 }
 
 /** Keeps only budgets that currently block evictions. */
-function budgetOf({ metadata, status }: PodDisruptionBudget): Budget[] {
+function budgetOf({ metadata, spec, status }: PodDisruptionBudget): Budget[] {
   const {
     expectedPods: expected = 0,
     currentHealthy: healthy = 0,
     desiredHealthy: desired = 0,
   } = status ?? {}
-  if (expected === 0 || status?.disruptionsAllowed) return []
+  if (expected === 0 || status?.disruptionsAllowed || guardsData(spec?.selector)) return []
   return [{ name: `${metadata?.namespace}/${metadata?.name}`, expected, healthy, desired }]
 }
 

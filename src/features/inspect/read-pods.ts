@@ -30,8 +30,7 @@ export function addPod(facts: PodFacts, pod: Pod): void {
   const serves = isReady(pod) && !hasEnded(pod)
   if (isDns) facts.dnsNodes = [...(facts.dnsNodes ?? []), ...(serves ? [node] : [])]
   if (isDns && !hasEnded(pod)) facts.dnsPods += 1
-  const staticPod = staticPodOf(pod)
-  if (staticPod) facts.staticPods.push(staticPod)
+  facts.staticPods.push(...componentsOf(pod).map((component) => staticPodOf(pod, component)))
   const address = node && vipOf(pod)
   if (address) facts.vips.push({ address, node, isReady: serves })
   if (node && !hasEnded(pod) && (isDns || isKubeProxy(pod) || isPodNetwork(pod))) addClient(facts, pod, node)
@@ -51,17 +50,21 @@ const staticName = ({ metadata, spec }: Pod): string =>
 /** The etcd pod names in kubeadm and RKE2, Holdfast, and kops respectively. */
 const etcdNames = ['etcd', 'etcd-main', 'etcd-manager-main']
 
-function componentOf(pod: Pod): StaticPodFacts['component'] | undefined {
+function componentsOf(pod: Pod): StaticPodFacts['component'][] {
   if (!/^(kube-system$|openshift-(etcd$|kube-))/.test(pod.metadata?.namespace ?? '') || !isMirror(pod))
-    return undefined
-  if (['kube-nginx', 'kube-haproxy'].includes(pod.metadata?.labels?.['k8s-app'] ?? '')) return 'balancer'
+    return []
+  if (['kube-nginx', 'kube-haproxy'].includes(pod.metadata?.labels?.['k8s-app'] ?? '')) return ['balancer']
   const name = staticName(pod).replace(/^openshift-/, '')
-  return etcdNames.includes(name) ? 'etcd' : controlPlaneComponents.find((one) => one === name)
+  const named = etcdNames.includes(name) ? 'etcd' : controlPlaneComponents.find((one) => one === name)
+  if (named) return [named]
+  // An `etcd-events` pod also has a container named etcd.
+  const others = name.startsWith('etcd-')
+    ? controlPlaneComponents
+    : (['etcd', ...controlPlaneComponents] as const)
+  return others.filter((one) => pod.spec?.containers.some((container) => container.name === one))
 }
 
-function staticPodOf(pod: Pod): StaticPodFacts | undefined {
-  const component = componentOf(pod)
-  if (!component) return undefined
+function staticPodOf(pod: Pod, component: StaticPodFacts['component']): StaticPodFacts {
   const container = mainContainer(pod as StaticPod, component)
   return {
     component,

@@ -99,7 +99,19 @@ export function inspectionOf(
     ...notes(known),
     ...(facts.dumpCommand ? [dumpNote(nowMs)] : []),
   ]
-  const grouped = groupByCause(findings, known)
+  const applications =
+    gathered.applications &&
+    applicationsOf(gathered.applications, namespaces, {
+      facts,
+      layout,
+      zones: zoneNames,
+      findings: simulation.findings,
+    })
+  const grouped = groupByCause(findings, known).map((one) =>
+    one.check === 'dns' && one.severity === 'failure' && !one.down && !one.partOf && applications?.dns
+      ? { ...one, evidence: [...one.evidence, `After such a loss: ${applications.dns}`] }
+      : one,
+  )
   const distribution = installerOf(facts, layout)
   return {
     cluster,
@@ -117,14 +129,7 @@ export function inspectionOf(
     findings: severities.flatMap((severity) => grouped.filter((one) => one.severity === severity)),
     nodes,
     zones,
-    ...(gathered.applications && {
-      applications: applicationsOf(gathered.applications, namespaces, {
-        facts,
-        layout,
-        zones: zoneNames,
-        findings: simulation.findings,
-      }),
-    }),
+    ...(applications && { applications }),
   }
 }
 

@@ -26,6 +26,7 @@ export function inspectorRole({ exec }: { exec: boolean }): object {
         'list',
       ),
       rule('apps', ['daemonsets', 'deployments', 'replicasets', 'statefulsets'], 'list'),
+      rule('autoscaling', ['horizontalpodautoscalers'], 'list'),
       rule('networking.k8s.io', ['ingresses'], 'list'),
       rule('storage.k8s.io', ['csidrivers', 'csinodes'], 'list'),
       { nonResourceURLs: ['/metrics', '/version'], verbs: ['get'] },

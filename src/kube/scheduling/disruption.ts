@@ -5,7 +5,7 @@ import type { ApplicationFacts } from './read.ts'
 import type { Replica } from './replica.ts'
 import { schedulerFor } from './schedule.ts'
 import { type Snapshot, snapshotOf } from './snapshot.ts'
-import { type Workload, workloadsOf } from './workloads.ts'
+import { isDns, type Workload, workloadsOf } from './workloads.ts'
 
 /** What a planned drain or taint does to the applications. Pure. */
 
@@ -70,7 +70,7 @@ export function leavesOneNode({ nodes, pods }: ApplicationFacts, tainted: readon
 
 const applicationsIn = (snapshot: Snapshot): Workload[] =>
   workloadsOf(snapshot).filter(
-    (one) => isApplication(one) && one.ready.length > 0 && one.ready.every(isMovable),
+    (one) => isApplication(one) && !isDns(one) && one.ready.length > 0 && one.ready.every(isMovable),
   )
 
 export interface DrainEffects {

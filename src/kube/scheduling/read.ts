@@ -1,4 +1,5 @@
 import type { IStatefulSetSpec } from 'kubernetes-models/apps/v1/StatefulSetSpec'
+import type { IHorizontalPodAutoscaler } from 'kubernetes-models/autoscaling/v1/HorizontalPodAutoscaler'
 import type { IIngress } from 'kubernetes-models/networking.k8s.io/v1/Ingress'
 import type { ICSIDriver } from 'kubernetes-models/storage.k8s.io/v1/CSIDriver'
 import type { ICSINode } from 'kubernetes-models/storage.k8s.io/v1/CSINode'
@@ -82,7 +83,7 @@ async function readLists(source: Source) {
     list(`${kind}s`, '/apis/apps', (one: Deployment) => [controllerOf(kind, one)], query)
   const [
     quotas,
-    attachLimits,
+    csiNodes,
     volumes,
     terminatingClaims,
     driversWithoutAttach,
@@ -91,18 +92,21 @@ async function readLists(source: Source) {
     budgets,
     namespaces,
     autoscaler,
+    scaled,
     ...controllers
   ] = await Promise.all([
     list('ResourceQuotas', '/api', (one: IResourceQuota) => [
       { ...identify(one), hard: parseResources(one.status?.hard), used: parseResources(one.status?.used) },
     ]),
-    list('CSINodes', '/apis/storage.k8s.io', (one: ICSINode) =>
-      (one.spec?.drivers ?? []).map(({ name, allocatable }) => ({
+    list('CSINodes', '/apis/storage.k8s.io', (one: ICSINode) => [
+      {
         node: identify(one).name,
-        driver: name,
-        count: allocatable?.count ?? Infinity,
-      })),
-    ),
+        drivers: (one.spec?.drivers ?? []).map(({ name, allocatable }) => ({
+          driver: name,
+          count: allocatable?.count ?? Infinity,
+        })),
+      },
+    ]),
     list('PersistentVolumes', '/api', volumeOf),
     list('PersistentVolumeClaims', '/api', ({ metadata }: Pick<Pod, 'metadata'>) =>
       metadata?.deletionTimestamp ? [`${metadata.namespace}/${metadata.name}`] : [],
@@ -120,6 +124,17 @@ async function readLists(source: Source) {
     source
       .tryGet('/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status')
       .catch(() => undefined),
+    // These only change the advice, and earlier ClusterRoles do not allow them.
+    collect(source, '/apis/autoscaling/v1/horizontalpodautoscalers', (one: IHorizontalPodAutoscaler) =>
+      one.spec
+        ? [
+            [
+              workloadKey(identify(one).namespace, one.spec.scaleTargetRef),
+              one.spec.minReplicas ?? 1,
+            ] as const,
+          ]
+        : [],
+    ).catch(() => []),
     listControllers('Deployment'),
     listControllers('StatefulSet'),
     listControllers('DaemonSet'),
@@ -128,7 +143,10 @@ async function readLists(source: Source) {
   ])
   return {
     quotas: Map.groupBy(quotas, ({ namespace }) => namespace),
-    attachLimits,
+    attachLimits: csiNodes.flatMap(({ node, drivers }) => drivers.map((one) => ({ node, ...one }))),
+    csiNodes,
+    /** By `workloadKey`, for the workloads that an autoscaler scales. */
+    minReplicas: new Map(scaled),
     volumes: new Map(volumes.map((one) => [one.claim, one])),
     terminatingClaims: new Set(terminatingClaims),
     driversWithoutAttach,
@@ -182,6 +200,7 @@ const controllerOf = (kind: string, one: Deployment) => ({
   kind,
   owner: kind === 'ReplicaSet' ? one.metadata?.ownerReferences?.[0] : undefined,
   operator: one.metadata?.ownerReferences?.[0]?.kind,
+  isReconciled: one.metadata?.labels?.['addonmanager.kubernetes.io/mode'] === 'Reconcile',
   recreates: one.spec?.strategy?.type === 'Recreate',
   holdsRollout: holdsRollout(one),
   isParallel: (one.spec as IStatefulSetSpec | undefined)?.podManagementPolicy === 'Parallel',
@@ -204,6 +223,7 @@ function volumeOf({ metadata, spec, status }: PersistentVolume) {
         /^(topology|failure-domain\.beta)\.kubernetes\.io\/(zone|region)$/.test(key),
       ),
       driver: spec.csi?.driver ?? diskTypes.find((type) => type in spec),
+      nfsServer: spec.nfs?.server ?? spec.csi?.volumeAttributes?.['server'],
       isShared: modes.some((mode) => mode.endsWith('Many')),
       isForOnePod: modes.includes('ReadWriteOncePod'),
       isHostPath: !!spec.hostPath,

@@ -50,6 +50,9 @@ function unmodelledIn(spec: Partial<PodSpec>): string | undefined {
 }
 
 const databaseImage = /(^|\/)(etcd|mariadb|mongo(db)?|mysql|postgres(ql)?|rabbitmq|redis|valkey)([:@]|$)/
+const quorumImage =
+  /(^|\/)([\w-]*(etcd|zookeeper|galera|mongo(db)?|rabbitmq)|percona-xtradb-cluster|mongodb-\w+-server)([:@]|$)/
+const galeraPort = 4567
 
 function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
   const sidecars = spec.initContainers?.filter(({ restartPolicy }) => restartPolicy === 'Always') ?? []
@@ -90,6 +93,13 @@ function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
     hasData:
       writes('persistentVolumeClaim', 'nfs', 'cephfs', 'azureFile', ...diskTypes) ||
       containers.some(({ image = '' }) => databaseImage.test(image)),
+    /** Several replicas of it need a majority. */
+    hasQuorum: containers.some(
+      ({ image = '', ports }) =>
+        quorumImage.test(image) ||
+        (/maria|mysql/.test(image) && ports?.some((one) => one.containerPort === galeraPort)),
+    ),
+    nfsServers: spec.volumes?.flatMap(({ nfs }) => nfs?.server ?? []) ?? [],
     ingressClass: containers
       .flatMap(({ args }) => args ?? [])
       .find((word) => /^--?ingress-class=/.test(word))

@@ -1,4 +1,5 @@
 import { smokeTestLabel } from '../smoke-test/objects.ts'
+import { cephDaemonsOf, isCephNodeAgent } from './operators.ts'
 import { type Controller, workloadKey } from './read.ts'
 import { cached, type Replica } from './replica.ts'
 import { indexBy, type Snapshot } from './snapshot.ts'
@@ -19,10 +20,18 @@ type Select = (...selection: Parameters<Snapshot['select']>) => Workload[]
 
 /** Longhorn runs an InstanceManager for each node, and a smoke test pod is owned by its namespace. */
 const ignoredKinds = ['InstanceManager', 'Job', 'Namespace', 'Node', 'TaskRun', 'Workflow']
-const isIgnored = ({ namespace, labels }: Replica): boolean =>
-  smokeTestLabel in labels || (namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns')
+const isIgnored = (pod: Replica): boolean => smokeTestLabel in pod.labels || isCephNodeAgent(pod)
 
-/** Groups pods by controller. Leaves out Jobs, node agents, and what the cluster's own checks report. Pure. */
+export const isDns = ({ namespace, pods }: Workload): boolean =>
+  namespace === 'kube-system' && pods.some(({ labels }) => labels['k8s-app'] === 'kube-dns')
+
+/** The ready replicas without which it does not work: one, or a majority. */
+export function quorumOf({ kind, controller, pods }: Workload): number {
+  const hasQuorum = kind === 'CephCluster' || (kind !== 'Deployment' && pods[0]?.rules.hasQuorum)
+  return hasQuorum ? Math.floor((controller?.replicas ?? pods.length) / 2) + 1 : 1
+}
+
+/** Groups pods by controller. Leaves out Jobs, node agents, and the only backend of a webhook or API. Pure. */
 export function workloadsOf(
   snapshot: Snapshot,
   callees: readonly { service?: string | undefined }[] = [],
@@ -45,7 +54,8 @@ export function workloadsOf(
       }),
     )
   }
-  const of = (pod: Replica) => named(pod.namespace, snapshot.controllerOf(pod)?.owner ?? pod.owner)
+  const of = (pod: Replica) =>
+    named(pod.namespace, cephDaemonsOf(pod) ?? snapshot.controllerOf(pod)?.owner ?? pod.owner)
   const select: Select = (namespace, selector) => [...new Set(snapshot.select(namespace, selector).map(of))]
   const serves = ({ isReady, node }: Replica) => isReady && !snapshot.nodeByName.get(node)?.isUnreachable
   for (const pod of snapshot.pods) {
@@ -76,7 +86,12 @@ export function workloadsOf(
     for (const { budgets } of new Set(pods.map(of))) budgets.push(kept)
   }
   const backends = markExposed(snapshot, select, [...all.values()])
-  const reported = new Set(callees.flatMap(({ service = '' }) => backends.get(service) ?? []))
+  // The cluster's own checks report these, but say nothing about the parts of a Service that selects several workloads.
+  const reported = new Set(
+    callees
+      .map(({ service = '' }) => backends.get(service) ?? [])
+      .flatMap((some) => (some.length === 1 ? some : [])),
+  )
   return [...all.values()].filter((one) => {
     if (ignoredKinds.includes(one.kind) || one.pods.some(isIgnored)) return false
     if (one.pods.length === 0) return lacksPods(one.controller)

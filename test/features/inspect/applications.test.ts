@@ -1,7 +1,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import { applicationLines, inspectionExitCode } from '../../../src/cli/show-inspection.ts'
+import { coloursFor } from '../../../src/cli/colours.ts'
+import { applicationLines, inspectionExitCode, inspectionText } from '../../../src/cli/show-inspection.ts'
 import { gatherWithApplications } from '../../../src/features/inspect/applications/read.ts'
 import { inspectionPage } from '../../../src/features/inspect/page.ts'
 import { nodeFacts } from '../../../src/features/inspect/read-nodes.ts'
@@ -28,7 +29,12 @@ const node = (name: string, status = 'True') =>
     name,
     {},
     { namespace: undefined, labels: { [zone]: name[0] } },
-    { conditions: ready(status), allocatable: { cpu: '4' }, nodeInfo: { kubeletVersion: version } },
+    {
+      conditions: ready(status),
+      allocatable: { cpu: '4' },
+      nodeInfo: { kubeletVersion: version },
+      addresses: name === 'a1' ? [{ type: 'InternalIP', address: '192.0.2.1' }] : [],
+    },
   )
 const pods = (name: string, on: string, spec = {}, kind = 'ReplicaSet', metadata = {}) =>
   on.split(' ').map((nodeName, index) =>
@@ -91,6 +97,12 @@ const withUnready = (ordinal: number, on: string) =>
   pods('web', on, {}, 'StatefulSet').map((pod, index) => (index === ordinal ? { ...pod, status: {} } : pod))
 const accepting = (value: string) => ({ annotations: { 'holdfast.dev/accept-outage': value } })
 
+const image = (name: string) => ({ containers: [{ name: 'main', image: name }] })
+const driverOn = (names: string) =>
+  ['a1', 'a2', 'b1'].map((name) =>
+    object('CSINode', name, { drivers: names.includes(name) ? [{ name: 'disk' }] : [] }),
+  )
+
 type Objects = (ReturnType<typeof object> | ReturnType<typeof object>[])[]
 
 async function inspect(objects: Objects, forbidden = /^$/, cluster = base) {
@@ -118,6 +130,38 @@ test.each<[string, string, string, Objects]>([
   ['replicas in two zones', '', '', [pods('web', 'a1 b1')]],
   ['the other replica on a dead node', 'yes', 'yes', [pods('web', 'a1 c1'), node('c1', 'Unknown')]],
   ['a budget', 'yes', 'yes', [pods('web', 'a1 b1'), budget]],
+  [
+    'a quorum in one zone',
+    '',
+    'after-fencing',
+    [pods('web', 'a1 a2 b1', image('zookeeper:3.9'), 'StatefulSet')],
+  ],
+  [
+    'two members of a quorum',
+    'after-fencing',
+    'after-fencing',
+    [pods('web', 'a1 b1', image('bitnami/mariadb-galera'), 'StatefulSet')],
+  ],
+  [
+    'an exporter for such a system',
+    '',
+    '',
+    [pods('web', 'a1 a2 b1', image('mongodb-exporter:1'), 'StatefulSet')],
+  ],
+  [
+    'an NFS server on another node',
+    'no',
+    'no',
+    [pods('web', 'a2 b1', { volumes: [{ nfs: { server: '192.0.2.1' } }] })],
+  ],
+  [
+    'an NFS server elsewhere',
+    '',
+    '',
+    [pods('web', 'a2 b1', { volumes: [{ nfs: { server: '192.0.2.9' } }] })],
+  ],
+  ['its CSI driver on no other node', 'no', 'no', [web(claim), shared, driverOn('a1')]],
+  ['its CSI driver on some nodes', 'unknown', 'yes', [web(claim), shared, driverOn('a1 b1')]],
   ['a bare pod', 'no', 'no', [web({}, '')]],
   ['a smoke test pod', '', '', [web({}, 'Namespace')]],
   ['one without an owner', '', '', [pods('web', 'a1', {}, '', { labels: { 'holdfast.dev/trial': 'x' } })]],
@@ -290,6 +334,7 @@ test('exposed workloads come first, then those that are down, then those that st
     node('c1', 'Unknown'),
     pods('web', 'b1 b1'),
     pods('db', 'c1', {}, 'StatefulSet', { deletionTimestamp: '2026-01-01T00:00:00Z' }),
+    object('StatefulSet', 'db', { replicas: 1 }),
     pods('files', 'a1', claim, 'StatefulSet'),
     volume(only(host, 'a1')),
     pods('proxy', 'a1'),
@@ -439,4 +484,84 @@ test.each<[string, number, Objects]>([
   expect(await cli.run(['inspect', '--from', file, '--assume-complete', ...words.split(' ')])).toMatchObject({
     code,
   })
+})
+
+const namesAtRisk = async (objects: Objects) =>
+  (await inspect(objects)).applications.atRisk.map(({ name }) => name)
+
+test('Rook is judged by its monitors and OSDs as groups', async () => {
+  const rook = (nodes: string) =>
+    ['mon', 'osd', 'crashcollector'].flatMap((daemon) =>
+      nodes
+        .split(' ')
+        .map((on) =>
+          pods(`${daemon}-${on}`, on, {}, 'ReplicaSet', { labels: { app: `rook-ceph-${daemon}` } }),
+        ),
+    )
+
+  expect(await namesAtRisk([node('c1'), ...rook('a1 b1 c1')])).toEqual([])
+  expect(await namesAtRisk(rook('a1 a2 b1'))).toEqual(['shop/rook-ceph-mon', 'shop/rook-ceph-osd'])
+})
+
+test("an operator's budget for its primary is no finding", async () => {
+  const labels = { 'cnpg.io/instanceRole': 'primary' }
+  const status = { expectedPods: 1, currentHealthy: 1, desiredHealthy: 1 }
+  const guard = object('PodDisruptionBudget', 'pg', { selector: { matchLabels: labels } }, {}, status)
+
+  const report = await inspect([
+    pods('pg', 'a1', {}, 'Cluster', { labels }),
+    pods('pg', 'b1', {}, 'Cluster'),
+    guard,
+  ])
+
+  expect([report.applications.atRisk, report.findings.filter(({ check }) => check === 'budget')]).toEqual([
+    [],
+    [],
+  ])
+})
+
+test('other StatefulSets, and the last pods of deleted workloads, only get a note', async () => {
+  const stuck = pods('old', 'c1', {}, 'ReplicaSet', { deletionTimestamp: '2026-01-01T00:00:00Z' })
+
+  const { applications } = await inspect([
+    pods('web', 'a1 a2 b1', {}, 'StatefulSet'),
+    node('c1', 'Unknown'),
+    stuck,
+  ])
+
+  expect(applications).toMatchObject({
+    atRisk: [],
+    notes: [expect.stringMatching(/old.*c1/), expect.stringMatching(/web.*zone a/)],
+  })
+})
+
+test('no patch is offered that an autoscaler would undo', async () => {
+  const scaler = object('HorizontalPodAutoscaler', 'web', {
+    scaleTargetRef: { kind: 'Deployment', name: 'web' },
+  })
+
+  const [{ remedy, commands }] = (await inspect([web(), scaler])).applications.atRisk
+
+  expect([remedy, commands]).toEqual([
+    expect.stringContaining('minReplicas: 2'),
+    [expect.stringContaining('annotate')],
+  ])
+})
+
+test('whether a volume waits for fencing is unknown without the CSIDrivers', async () => {
+  const { applications } = await inspect([web(claim), volume(disk)], /csidrivers/)
+
+  expect(applications.atRisk[0].outages[0].comesBack).toBe('unknown')
+})
+
+test('the report for many applications fits on a screen, and --all shows each', async () => {
+  const many = (count: number, on: string, kind: string) =>
+    Array.from({ length: count }, (_, at) => pods(`${kind}-${at}`, on, {}, kind))
+  const report = await inspect([...many(60, 'a1', 'ReplicaSet'), ...many(16, 'b1', 'StatefulSet')])
+  const text = (showsAll: boolean) =>
+    inspectionText(report, coloursFor({ terminal: false, env: {} }), showsAll)
+
+  expect(text(false).split('\n').length).toBeLessThan(30)
+  expect(text(false)).toMatch(/fencing: 16 .* themselves: 60\n.*node: a1 .*zone: a /)
+  expect(text(true).match(/^✗ shop/gm)).toHaveLength(76)
 })

@@ -1,14 +1,15 @@
 import { InvalidInputError } from '../../../base/errors.ts'
+import { guardsData } from '../../../kube/scheduling/operators.ts'
 import { type ApplicationFacts, zoneLabel } from '../../../kube/scheduling/read.ts'
 import { cached, type Replica } from '../../../kube/scheduling/replica.ts'
 import { indexBy, type Snapshot, snapshotOf } from '../../../kube/scheduling/snapshot.ts'
-import { type Workload, workloadsOf } from '../../../kube/scheduling/workloads.ts'
+import { isDns, quorumOf, type Workload, workloadsOf } from '../../../kube/scheduling/workloads.ts'
 import { counted, orList } from '../../../spec/nearest.ts'
 import type { Facts } from '../facts.ts'
 import { type Finding, someOf } from '../finding.ts'
 import type { Layout } from '../layout.ts'
 import type { Application, Applications, Outage } from './outcome.ts'
-import { noWorkerLeft, type Recovery, recoveryFrom, severityOf } from './recovery.ts'
+import { builtIn, nfsServerLost, noWorkerLeft, type Recovery, recoveryFrom, severityOf } from './recovery.ts'
 import { remedyFor, remedyWhileDown } from './remedy.ts'
 
 interface Simulated {
@@ -48,8 +49,15 @@ export function applicationsOf(
       [],
       'Check --namespace against `kubectl get namespaces`.',
     )
-  const snapshot = snapshotOf({ ...read, unseen })
-  const all = workloadsOf(snapshot, cluster.facts.callees)
+  const budgets = read.budgets.filter(({ selector }) => !guardsData(selector))
+  const snapshot = snapshotOf({ ...read, budgets, unseen })
+  const {
+    dns = [],
+    deleted = [],
+    all = [],
+  } = Object.groupBy(workloadsOf(snapshot, cluster.facts.callees), (one) =>
+    isDns(one) ? 'dns' : isDeleted(one, snapshot) ? 'deleted' : 'all',
+  )
   const workloads = all.filter((one) =>
     namespaces.length > 0 ? namespaces.includes(one.namespace) : !isPlatform(one),
   )
@@ -63,14 +71,57 @@ export function applicationsOf(
   )
   const spreadOver = cluster.zones.length > 1 && zones.size > 1 && !zones.has(undefined) ? zones.size : 0
   const atRisk = workloads
-    .filter((one) => one.ready.length === 0 || outages.has(one))
-    .map((one) => describe(one, outages.get(one) ?? [], snapshot, spreadOver))
+    .filter((one) => isDown(one) || outages.has(one))
+    .map((one) => describe(one, outages.get(one) ?? [], snapshot, spreadOver, cluster.facts.version))
+  const [ofDns] = [...outagesOf(dns, snapshot, cluster).values()]
+    .flat()
+    .filter(({ remaining }) => remaining === 0)
+    .sort(worstFirst)
+  const notes = [
+    ...deleted.map(
+      ({ namespace, name, pods }) =>
+        `${namespace}/${name} was deleted, but its pods stay Terminating on ${someOf(pods.map(({ node }) => node))}, which is not ready`,
+    ),
+    ...workloads.flatMap((one) => (outages.has(one) ? [] : majorityNote(one, snapshot, cluster))),
+  ]
   return {
     total: workloads.length,
     atRisk: atRisk.sort(byUrgency),
     unseen,
     ...(skipped.length > 0 && { skipped }),
+    ...(notes.length > 0 && { notes }),
+    ...(ofDns && { dns: ofDns.outlook }),
   }
+}
+
+const isDown = (workload: Workload): boolean => workload.ready.length < quorumOf(workload)
+const worstFirst = (one: Outage, other: Outage): number => rankOf(other) - rankOf(one)
+
+const isDeleted = ({ kind, controller, pods }: Workload, { unseen }: Snapshot): boolean =>
+  builtIn.includes(kind) &&
+  kind !== 'ReplicationController' &&
+  !controller &&
+  !unseen.includes(`${kind}s`) &&
+  pods.every(({ isTerminating }) => isTerminating)
+
+/** Only the application knows whether it needs a majority. */
+function majorityNote(
+  { kind, namespace, name, ready }: Workload,
+  { nodeByName }: Snapshot,
+  { zones }: Simulated,
+): string[] {
+  if (kind !== 'StatefulSet' || ready.length < 3) return []
+  const zoneOf = ({ node }: Replica) => zones.length > 0 && nodeByName.get(node)?.labels[zoneLabel]
+  const places = [
+    ...Map.groupBy(ready, ({ node }) => node),
+    ...Map.groupBy(ready.filter(zoneOf), (pod) => `zone ${zoneOf(pod)}`),
+  ]
+  const [where, pods] = places.find(([, some]) => 2 * some.length >= ready.length) ?? []
+  return pods
+    ? [
+        `${namespace}/${name} loses ${pods.length} of ${ready.length} members with ${where}, and stops if it needs a majority`,
+      ]
+    : []
 }
 
 /** Users cannot change these. OpenShift's router carries their traffic even without a LoadBalancer. */
@@ -89,7 +140,9 @@ const byUrgency = (one: Application, other: Application): number =>
 /** The loss of all workers says nothing about one workload, so any other outage ranks higher. */
 function rankOf(outage: Outage): number {
   if (outage.accepted) return -2
-  return outage.outlook === noWorkerLeft.outlook ? -1 : severityOf(outage) + (outage.remaining === 0 ? 10 : 0)
+  return outage.outlook === noWorkerLeft.outlook
+    ? -1
+    : severityOf(outage) + (outage.remaining === 0 || outage.losesQuorum ? 10 : 0)
 }
 
 function outagesOf(
@@ -97,7 +150,14 @@ function outagesOf(
   snapshot: Snapshot,
   { facts, layout, zones, findings }: Simulated,
 ): Map<Workload, Predicted[]> {
-  const byNode = indexBy(workloads, ({ ready }) => ready.map(({ node }) => node))
+  const serversOf = (pod: Replica): string[] =>
+    [...pod.rules.nfsServers, ...snapshot.volumesOf(pod).flatMap(({ nfsServer }) => nfsServer ?? [])].flatMap(
+      (server) => layout.ownerOf(server) ?? [],
+    )
+  const byNode = indexBy(
+    workloads.filter((one) => !isDown(one)),
+    ({ ready }) => ready.flatMap((pod) => [pod.node, ...serversOf(pod)]),
+  )
   const losses = [
     ...facts.nodes.map(({ name }) => ['node', name, [name]] as const),
     ...zones.map(
@@ -108,7 +168,8 @@ function outagesOf(
   const outages = new Map<Workload, Predicted[]>()
   for (const [kind, name, nodes] of losses) {
     const lost = new Set<string>(nodes)
-    const isLost = ({ node }: Replica) => lost.has(node)
+    const losesServer = (pod: Replica) => serversOf(pod).some((node) => lost.has(node))
+    const isLost = (pod: Replica) => lost.has(pod.node) || losesServer(pod)
     const failures = findings.filter((one) => one.severity === 'failure' && one[`${kind}s`].includes(name))
     const recover = recoveryFrom(
       { snapshot, kind, lost, isFenced: false },
@@ -118,18 +179,20 @@ function outagesOf(
       const pods = workload.ready.filter(isLost)
       const remaining = workload.ready.length - pods.length
       const missing = Math.max(
-        1 - remaining,
+        quorumOf(workload) - remaining,
         ...workload.budgets.map(({ desired, ready }) =>
           ready.some(isLost) ? desired - ready.filter((one) => !isLost(one)).length : 0,
         ),
       )
       if (missing <= 0) continue
       const accepted = accepts(workload, kind, snapshot)
+      const [count, movable] = [Math.min(missing, pods.length), pods.filter((pod) => !losesServer(pod))]
       cached(outages, workload, (): Predicted[] => []).push({
         loss: kind,
         name,
         remaining,
-        ...recover(pods, Math.min(missing, pods.length)),
+        ...(remaining > 0 && remaining < quorumOf(workload) && { losesQuorum: true }),
+        ...(movable.length < count ? nfsServerLost : recover(movable, count)),
         accepted,
       })
     }
@@ -148,16 +211,23 @@ function accepts(workload: Workload, loss: Outage['loss'], snapshot: Snapshot): 
   return value === 'any' || (value === 'zone' && loss === 'zone')
 }
 
-function describe(workload: Workload, outages: Predicted[], snapshot: Snapshot, zones: number): Application {
+function describe(
+  workload: Workload,
+  outages: Predicted[],
+  snapshot: Snapshot,
+  zones: number,
+  version: string,
+): Application {
   const { kind, ready, exposedBy, budgets, pods } = workload
   const name = `${workload.namespace}/${workload.name}`
-  const down = ready.length === 0
-  outages.sort((one, other) => rankOf(other) - rankOf(one))
+  const down = isDown(workload)
+  outages.sort(worstFirst)
   const count = exposedBy.filter((one) => one.startsWith('Ingress ')).length
   const ingresses = count > 0 ? `, and with it ${count} Ingress${count > 1 ? 'es' : ''}` : ''
   const [worst, ...others] = Map.groupBy(
     outages,
-    ({ remaining, outlook, accepted }) => `${remaining > 0} ${accepted} ${outlook}`,
+    ({ remaining, losesQuorum, outlook, accepted }) =>
+      `${remaining > 0} ${losesQuorum} ${accepted} ${outlook}`,
   ).values()
   const nodes = someOf((down ? pods : ready).flatMap(({ node }) => node || []))
   // A spread constraint rejects every node that lacks its topology key.
@@ -171,8 +241,11 @@ function describe(workload: Workload, outages: Predicted[], snapshot: Snapshot, 
     accepted: down ? accepts(workload, 'node', snapshot) : outages.every(({ accepted }) => accepted),
     title: `${name} ${worst ? sentenceOf(worst, ingresses) : `is down now${ingresses}`}`,
     evidence: [
-      `${kind} with ${down ? counted(pods.length, 'unready pod') : counted(ready.length, 'ready pod')}${nodes && ` on ${nodes}`}`,
-      ...budgets.map((one) => `PodDisruptionBudget ${one.name} requires ${one.desired}`),
+      `${kind} with ${down ? counted(pods.length - ready.length, 'unready pod') : counted(ready.length, 'ready pod')}${nodes && ` on ${nodes}`}`,
+      ...(quorumOf(workload) > 1 ? [`Its quorum is ${quorumOf(workload)}`] : []),
+      ...budgets
+        .filter(({ desired }) => desired > 0)
+        .map((one) => `PodDisruptionBudget ${one.name} requires ${one.desired}`),
       ...(exposedBy.length > 0 ? [`Exposed by ${someOf(exposedBy)}`] : []),
       ...others
         .filter((some) => some.some((one) => rankOf(one) >= 0))
@@ -183,19 +256,20 @@ function describe(workload: Workload, outages: Predicted[], snapshot: Snapshot, 
     ],
     ...(down
       ? remedyWhileDown(workload, snapshot)
-      : remedyFor(workload, outages, snapshot, isZonal ? zones : 0)),
+      : remedyFor(workload, outages, snapshot, isZonal ? zones : 0, version)),
     outages: outages.map(({ cause: _, ...outage }) => outage),
   }
 }
 
 /** Describes outages with the same outlook. A zone is named only if no single node has that effect. */
 function sentenceOf(outages: readonly Outage[], ingresses: string): string {
-  const { loss, remaining, comesBack, outlook } = outages[0] as Outage
+  const { loss, remaining, losesQuorum, comesBack, outlook } = outages[0] as Outage
   const where = `${loss === 'zone' ? 'zone ' : ''}${someOf(
     outages.filter((one) => one.loss === loss).map(({ name }) => name),
     orList,
   )}`
   const isStuck = comesBack === 'no' || comesBack === 'after-fencing'
+  if (losesQuorum) return `loses its quorum with ${where}; ${isStuck ? 'a member ' : ''}${outlook}`
   if (remaining > 0)
     return `falls below its disruption budget with ${where}; ${isStuck ? 'a replica ' : ''}${outlook}`
   return `stops with ${where}${ingresses}${isStuck ? (ingresses ? '; it' : ', and') : ';'} ${outlook}`

@@ -8,6 +8,10 @@ export interface Applications {
   unseen: string[]
   /** The platform's own namespaces, in which only exposed workloads were checked. */
   skipped?: string[]
+  /** Risks that depend on the application, and leftovers. They never change the exit code. */
+  notes?: string[]
+  /** The outlook for cluster DNS after the worst loss that stops it. */
+  dns?: string
 }
 
 export interface Application {
@@ -17,7 +21,7 @@ export interface Application {
   kind: string
   /** Such as `Ingress shop/web` or `LoadBalancer edge/ingress`. */
   exposedBy: string[]
-  /** No replica is ready now. It then has no outages. */
+  /** No replica is ready now, or too few for its quorum. It then has no outages. */
   down: boolean
   /** An annotation accepts all of its outages. */
   accepted: boolean
@@ -37,8 +41,9 @@ export interface Outage {
   loss: 'node' | 'zone'
   /** The name of the node or zone. */
   name: string
-  /** The ready replicas that remain: none, or fewer than its PodDisruptionBudget requires. */
+  /** The ready replicas that remain: none, or fewer than its quorum or its PodDisruptionBudget requires. */
   remaining: number
+  losesQuorum?: true
   comesBack: ComesBack
   /** Until the replacement is created. Only with `yes` and `probably`. */
   seconds?: number

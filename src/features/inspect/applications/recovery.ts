@@ -2,12 +2,13 @@ import { tolerates } from '../../../kube/drain/pods.ts'
 import {
   type FilterName,
   type Loss,
+  nodeFilters,
   rejections,
   tolerationSeconds,
   unreachable,
 } from '../../../kube/scheduling/filters.ts'
-import { workloadKey } from '../../../kube/scheduling/read.ts'
-import { cached, type Replica } from '../../../kube/scheduling/replica.ts'
+import { type Volume, workloadKey } from '../../../kube/scheduling/read.ts'
+import { cached, diskTypes, type Replica } from '../../../kube/scheduling/replica.ts'
 import { combine, type Resources } from '../../../kube/scheduling/resources.ts'
 import { type Placement, type Scheduler, schedulerFor } from '../../../kube/scheduling/schedule.ts'
 import type { NodeInfo, Snapshot } from '../../../kube/scheduling/snapshot.ts'
@@ -18,7 +19,7 @@ import type { ComesBack, Outage } from './outcome.ts'
 
 export interface Recovery extends Pick<Outage, 'comesBack' | 'seconds' | 'outlook'> {
   /** Selects the remedy. */
-  cause?: Placement | 'pinned' | 'toleration' | 'cluster' | 'limit'
+  cause?: Placement | 'pinned' | 'toleration' | 'cluster' | 'limit' | 'nfs'
 }
 
 const bestFirst: ComesBack[] = ['yes', 'probably', 'unknown', 'after-fencing', 'no']
@@ -35,6 +36,11 @@ const unknown = (reason: string): Recovery => ({
 })
 export const noControlPlane = cannotStart('the control plane stops too', 'cluster')
 export const noWorkerLeft = cannotStart('no worker remains', 'cluster')
+export const nfsServerLost: Recovery = {
+  comesBack: 'no',
+  outlook: 'stays down: its NFS server stops too',
+  cause: 'nfs',
+}
 
 export const builtIn = ['Deployment', 'ReplicaSet', 'ReplicationController', 'StatefulSet']
 
@@ -70,11 +76,13 @@ export function recoveryFrom(
     const bound = whyBound(pod, snapshot)
     if (bound) return bound
     if (breaks('etcd-quorum', 'etcd-servers', 'datastore', 'control-plane')) return noControlPlane
+    const lacking = nodesLackingDriver(pod, loss)
+    if (lacking === 'all') return cannotStart('no other node has the CSI driver of its volume', 'volume')
     const first = scheduler(false)(twins, count)
     const wait = whyWaiting(pod, loss) ?? (isRejected(first) ? `until then, ${reasons[first]}` : undefined)
     // Fencing frees nothing on the other nodes.
     const placement = first.endsWith('affinity') || first === 'spread' ? scheduler(true)(twins, count) : first
-    const doubt = whyUnknown(pod, snapshot)
+    const doubt = lacking ? 'some nodes lack the CSI driver of its volume' : whyUnknown(pod, snapshot)
     if (placement === 'resources' && snapshot.nodes.some(({ reportsResources }) => !reportsResources))
       return unknown('some Nodes do not report their resources')
     if (isRejected(placement) && (!pod.rules.unmodelled || placement === 'volume'))
@@ -82,6 +90,12 @@ export function recoveryFrom(
     if (doubt && (!builtIn.includes(pod.owner.kind) || !whyWaiting(pod, loss))) return unknown(doubt)
     if (waitsForLowerOrdinal(pod, snapshot))
       return unknown('even after fencing, it waits for an unready pod with a lower ordinal')
+    if (
+      wait === keepsVolume &&
+      snapshot.unseen.includes('CSIDrivers') &&
+      !snapshot.volumesOf(pod).some(needsNoDriverRecord)
+    )
+      return unknown('its CSIDriver could not be read, so its volume may have to be detached first')
     if (wait)
       return {
         comesBack: 'after-fencing',
@@ -161,12 +175,34 @@ function waitsForLowerOrdinal(pod: Replica, { controllerOf, unreadyByWorkload }:
   return unready.some((one) => ordinalOf(one) < ordinalOf(pod))
 }
 
+/** The scheduler does not consider CSI drivers, so a pod may land where its volume cannot be mounted. */
+function nodesLackingDriver(pod: Replica, { snapshot, lost }: Loss): 'some' | 'all' | undefined {
+  const { csiNodes, nodeByName, nodes, volumesOf } = snapshot
+  const registered = csiNodes.find(({ node }) => node === pod.node)?.drivers ?? []
+  const needed = volumesOf(pod).filter(({ driver }) => registered.some((one) => one.driver === driver))
+  if (needed.length === 0) return undefined
+  const filters = nodeFilters(pod, snapshot)
+  const isSuitable = (node: NodeInfo | undefined): boolean =>
+    !!node?.isReady && !lost.has(node.name) && filters.every(({ passes }) => passes(node))
+  const lacking = csiNodes.filter(
+    ({ node, drivers }) =>
+      needed.some(({ driver }) => !drivers.some((one) => one.driver === driver)) &&
+      isSuitable(nodeByName.get(node)),
+  )
+  if (lacking.length === 0) return undefined
+  return lacking.length === nodes.filter(isSuitable).length ? 'all' : 'some'
+}
+
+const keepsVolume = 'the old pod keeps its volume'
+const needsNoDriverRecord = ({ isForOnePod, driver = '' }: Volume): boolean =>
+  isForOnePod || diskTypes.includes(driver)
+
 /** A Deployment's Recreate strategy is no reason to wait, because it applies only to rollouts. */
 function whyWaiting(pod: Replica, { snapshot }: Loss): string | undefined {
   if (!pod.rules.hasGracePeriod) return undefined
   if (pod.owner.kind === 'StatefulSet')
     return 'a StatefulSet does not replace a pod that may still be running'
-  return hasExclusiveVolume(pod, snapshot) ? 'the old pod keeps its volume' : undefined
+  return hasExclusiveVolume(pod, snapshot) ? keepsVolume : undefined
 }
 
 const hasExclusiveVolume = (pod: Replica, { volumesOf, driversWithoutAttach }: Snapshot): boolean =>

@@ -1,8 +1,9 @@
 import { quote } from '../../../base/exec/ssh-command.ts'
-import { hostnameLabel, zoneLabel } from '../../../kube/scheduling/read.ts'
+import { hostnameLabel, workloadKey, zoneLabel } from '../../../kube/scheduling/read.ts'
 import { acceptAnnotation, type Replica } from '../../../kube/scheduling/replica.ts'
 import type { Snapshot } from '../../../kube/scheduling/snapshot.ts'
-import type { Workload } from '../../../kube/scheduling/workloads.ts'
+import { quorumOf, type Workload } from '../../../kube/scheduling/workloads.ts'
+import { compareVersions } from '../../../spec/kubernetes-version.ts'
 import type { Application, Outage } from './outcome.ts'
 import { builtIn, noWorkerLeft, type Recovery } from './recovery.ts'
 
@@ -54,15 +55,19 @@ const prerequisites: Partial<Record<NonNullable<Recovery['cause']>, string>> = {
 
 /** Why adding replicas is not a safe fix, and what to do instead. */
 function manualFix(
-  { kind, pods, controller, namespace }: Workload,
+  workload: Workload,
   pod: Replica,
-  { outlook }: Recovery,
-  { volumesOf, nodeByName, terminatingClaimOf }: Snapshot,
+  { outlook, cause, losesQuorum }: Outage & Recovery,
+  { volumesOf, nodeByName, terminatingClaimOf, minReplicas }: Snapshot,
   replicas: number,
 ): string | undefined {
+  const { kind, pods, controller, namespace } = workload
   const claim = pods.map(terminatingClaimOf).find(Boolean)
   if (claim) return `Copy its data to a new PVC, because ${claim} is deleted once its pods stop`
   if (outlook === noWorkerLeft.outlook) return 'Add a worker elsewhere'
+  if (cause === 'nfs') return 'Move its data to storage that does not depend on one node'
+  if (losesQuorum || quorumOf(workload) > 1)
+    return 'Run an odd number of members, and spread them so that no node or zone has half of them'
   if (kind === 'Pod') return 'Run it as a Deployment with two replicas'
   if (kind === 'DaemonSet') return 'Let it run on more nodes and zones'
   if (namespace === 'openshift-ingress') return 'Set `replicas` and `nodePlacement` in its IngressController'
@@ -83,6 +88,10 @@ function manualFix(
   // An operator would revert a patch.
   const owner = controller?.operator ?? kind
   if (!builtIn.includes(owner)) return `Configure the ${owner} with replicas on several nodes and zones`
+  if (controller?.isReconciled)
+    return 'Ask your provider for more replicas, because the addon manager reverts changes'
+  if ((minReplicas.get(workloadKey(namespace, workload)) ?? replicas) < replicas)
+    return `Set \`minReplicas: ${replicas}\` in its HorizontalPodAutoscaler, then spread its replicas`
   // The spread constraint counts the nodes that the affinity rules out, so new pods would stay Pending.
   if (pod.rules.affinity.length > 0)
     return 'Spread the pods that its affinity selects, or make the affinity preferred, then spread its replicas'
@@ -102,12 +111,17 @@ function selectorOf({ controller, pods }: Workload): object | undefined {
   return controller?.selector ?? (common.length > 0 ? { matchLabels: Object.fromEntries(common) } : undefined)
 }
 
+/** The patch needs `nodeTaintsPolicy` and `matchLabelKeys`, which are on by default from Kubernetes 1.27. */
+const hasSpreadPolicies = (version: string): boolean =>
+  !/^v?1\./.test(version) || compareVersions(version.replace(/^v/, ''), '1.27.0') >= 0
+
 /** @param zones how many zones to spread over; 0 to spread over nodes */
 export function remedyFor(
   workload: Workload,
   outages: readonly (Outage & Recovery)[],
   snapshot: Snapshot,
   zones: number,
+  version: string,
 ): Remedy {
   const { kind, controller, ready, pods, budgets, namespace } = workload
   const [pod, worst] = [ready[0] as Replica, outages[0] as Outage & Recovery]
@@ -118,7 +132,9 @@ export function remedyFor(
   const labelSelector = selectorOf(workload)
   const manual =
     manualFix(workload, pod, worst, snapshot, replicas) ??
-    (labelSelector ? undefined : `Run ${replicas} replicas with a topology spread constraint`)
+    (labelSelector && hasSpreadPolicies(version)
+      ? undefined
+      : `Run ${replicas} replicas with a topology spread constraint`)
   if (manual) {
     const annotation = `${acceptAnnotation}=${outages.every(({ loss }) => loss === 'zone') ? 'zone' : 'any'}`
     // The annotation counts only on objects that can be read.

@@ -1,12 +1,17 @@
 import { orList } from '../../../spec/nearest.ts'
 import { someOf } from '../finding.ts'
 import type { Application } from './outcome.ts'
-import { noControlPlane } from './recovery.ts'
+import { noControlPlane, noWorkerLeft } from './recovery.ts'
 
 const stopsOnlyWithControlPlane = ({ down, accepted, outages }: Application): boolean =>
   !down &&
   !accepted &&
-  outages.every((one) => one.accepted || (one.remaining === 0 && one.outlook === noControlPlane.outlook))
+  outages[0]?.outlook === noControlPlane.outlook &&
+  outages.every(
+    (one) =>
+      one.accepted ||
+      (one.remaining === 0 && [noControlPlane.outlook, noWorkerLeft.outlook].includes(one.outlook)),
+  )
 
 /** Merges the applications that stop only with the control plane into one entry, which comes first. Pure. */
 export function shownApplications(atRisk: readonly Application[]): readonly Application[] {

@@ -2,6 +2,8 @@ import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { z } from 'zod'
 import { InvalidInputError } from '../../../base/errors.ts'
 import { dropNulls } from '../../../kube/api/go-json.ts'
+import type { Pod } from '../../../kube/api/objects.ts'
+import { isDaemonSetPod } from '../../../kube/kubeadm/pod-clients.ts'
 import { inspectorRole } from '../role.ts'
 import type { DocumentHandler } from './documents.ts'
 
@@ -14,8 +16,8 @@ export interface Dump {
   /** The newest timestamp, which stands for the time of the dump. */
   atMs: number
   bytes: number
-  /** The nodes that run its pods. */
-  podNodes: Set<string>
+  /** The nodes that run its pods, and whether one of those is a system pod that not every node has, such as DNS. */
+  podNodes: Map<string, boolean>
   /** The UID of the `kubernetes` Service. */
   clusterId?: string | undefined
 }
@@ -29,6 +31,7 @@ interface Resource {
 
 /** Stands for a list that was made with `--all-namespaces`. */
 export const allNamespaces = '*'
+const clusterScoped = /^(nodes|namespaces|apiservices|persistentvolumes|csi\w+|\w+webhookconfigurations)$/
 const maxBytes = 100e6
 const bytesPerEntry = 300
 
@@ -50,7 +53,7 @@ export const emptyDump = (): Dump => ({
   damage: new Map(),
   atMs: 0,
   bytes: 0,
-  podNodes: new Set(),
+  podNodes: new Map(),
 })
 
 export const unpack = <T>(packed: Uint8Array): T =>
@@ -81,6 +84,13 @@ function kindOf({ kind, spec, status, involvedObject }: Record<string, unknown>)
   if (fieldsOf(status)['nodeInfo']) return 'Node'
   return fieldsOf(spec)['containers'] ? 'Pod' : undefined
 }
+
+/** Bundles also contain the files that were applied, and a workload without pods would seem to be down. */
+const isManifest = ({ apiVersion, metadata, status }: Record<string, unknown>): boolean =>
+  apiVersion === 'apps/v1' &&
+  !status &&
+  !fieldsOf(metadata)['uid'] &&
+  !fieldsOf(metadata)['creationTimestamp']
 
 const strings = z.record(z.string(), z.string()).optional()
 const anyObject = z.object({
@@ -120,8 +130,11 @@ function entryOf(
   const metadata = (shapes[resource ?? ''] ?? anyObject).safeParse(object).data?.metadata
   if (!metadata) return undefined
   if (!object['data']) fieldsOf(object['metadata'])['managedFields'] = undefined
-  if (resource === 'pods' && fieldsOf(object['status'])['phase'] === 'Running')
-    dump.podNodes.add(structuredClone(String(fieldsOf(object['spec'])['nodeName'] ?? '')))
+  if (resource === 'pods' && fieldsOf(object['status'])['phase'] === 'Running') {
+    const node = structuredClone(String(fieldsOf(object['spec'])['nodeName'] ?? ''))
+    const isSystem = /^(kube-system$|openshift-)/.test(metadata.namespace) && !isDaemonSetPod(object as Pod)
+    dump.podNodes.set(node, isSystem || !!dump.podNodes.get(node))
+  }
   const text = JSON.stringify(object)
   for (const [, time = ''] of text.matchAll(timestamps))
     dump.atMs = Math.max(dump.atMs, Date.parse(time) || 0)
@@ -173,9 +186,15 @@ export function fileHandler(dump: Dump, file: string, onDamage: (reason: string)
     .replace(/\.\w+$/, '')
     .split('/')
     .slice(-3)
+  const stem = current.at(-1) ?? ''
 
   function item(value: unknown): void {
     const object = dropNulls(fieldsOf(value))
+    // Sonobuoy writes no file for an empty list, but records each query.
+    const queried =
+      typeof object['queryobj'] === 'string' && !object['error'] && resourceOf(object['queryobj'], undefined)
+    if (queried) resourceIn(dump, queried).namespaces.set(String(object['namespace'] ?? ''), true)
+    if (isManifest(object)) return
     const kind = kindOf(object)
     const resource = kind && resourceOf(kind, object['apiVersion'])
     if (kind ? !resource : !object['metadata']) return
@@ -211,8 +230,11 @@ export function fileHandler(dump: Dump, file: string, onDamage: (reason: string)
       if (fieldsOf(metadata)['continue'] && entries.length > 0)
         return fail('it has only the first page of a list')
       const ofList = isList ? resourceOf(String(kind).replace(/List$/, ''), apiVersion) : undefined
-      if (ofList && entries.length + incomplete.size === 0)
-        for (const namespace of current) resourceIn(dump, ofList).namespaces.set(namespace, true)
+      // A must-gather names the file of an empty `List` after its resource.
+      const ofEmpty = ofList ?? (isList && groups.has(stem) ? stem : undefined)
+      if (ofEmpty && entries.length + incomplete.size === 0)
+        for (const namespace of clusterScoped.test(ofEmpty) ? [''] : current)
+          resourceIn(dump, ofEmpty).namespaces.set(namespace, true)
       finish(isList, ofList)
     },
   }

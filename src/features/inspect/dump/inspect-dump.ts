@@ -7,6 +7,7 @@ import { wideEncodingOf } from '../../../spec/input.ts'
 import { gatherWithApplications } from '../applications/read.ts'
 import { hostOf } from '../facts.ts'
 import { type Inspection, inspectionOf, type ReportOptions } from '../report.ts'
+import { type Chunks, filesIn } from './archive.ts'
 import { type Dump, dumpCommand, emptyDump, fileHandler } from './contents.ts'
 import { documentReader } from './documents.ts'
 import { dumpSource } from './source.ts'
@@ -27,7 +28,7 @@ export async function inspectDump(path: string, options: DumpOptions): Promise<I
       { ...facts, gaps: [...source.gaps(), ...facts.gaps], dumpCommand },
       {
         ...options,
-        cluster: parse(path).name,
+        cluster: parse(path).name.replace(/\.tar$/, ''),
         nowMs: dump.atMs,
         assumed: options.assumed.map((host) => hostOf(host) || host),
       },
@@ -43,11 +44,10 @@ export async function inspectDump(path: string, options: DumpOptions): Promise<I
   }
 }
 
-/** gzip, zip, xz, zstd and bzip2. */
-const archiveStart = /^(1f8b|504b0304|fd377a58|28b52ffd|425a68)/
+const isWanted = (path: string): boolean => /^[^.].*\.(json|ya?ml)$/i.test(basename(path))
 
 /**
- * Reads the Kubernetes objects in a file, or in all JSON and YAML files below a directory, whichever tool wrote them.
+ * Reads the Kubernetes objects in a file, or in all JSON and YAML files of a directory or archive, whichever tool wrote them.
  * @throws InvalidInputError if it cannot be read, is too large, or has no Nodes
  */
 async function readDump(path: string): Promise<Dump> {
@@ -61,10 +61,15 @@ async function readDump(path: string): Promise<Dump> {
   async function read(at: string, isDirectory: boolean): Promise<void> {
     const name = relative(path, at) || basename(path)
     try {
-      if (!isDirectory) return await readFile(dump, at, name, at === path)
+      if (!isDirectory && at !== path) return await readFile(dump, createReadStream(at), name, false)
+      if (!isDirectory) {
+        for await (const one of filesIn(createReadStream(at), at))
+          if (!one.path || isWanted(one.path)) await readFile(dump, one.chunks, one.path ?? name, !one.path)
+        return
+      }
       // Symbolic links are not followed, because they may lead out of the dump.
       for (const entry of await readdir(at, { withFileTypes: true }))
-        if (entry.isDirectory() || (entry.isFile() && /^[^.].*\.(json|ya?ml)$/i.test(entry.name)))
+        if (entry.isDirectory() || (entry.isFile() && isWanted(entry.name)))
           await read(join(at, entry.name), entry.isDirectory())
     } catch (error) {
       if (error instanceof InvalidInputError) throw error
@@ -83,7 +88,7 @@ async function readDump(path: string): Promise<Dump> {
   )
 }
 
-async function readFile(dump: Dump, path: string, name: string, isOnlyFile: boolean): Promise<void> {
+async function readFile(dump: Dump, chunks: Chunks, name: string, isOnlyFile: boolean): Promise<void> {
   // A bundle also has files that are not from the API. Errors in those do not matter.
   let isRelevant = isOnlyFile
   const reader = documentReader(
@@ -92,16 +97,18 @@ async function readFile(dump: Dump, path: string, name: string, isOnlyFile: bool
     }),
   )
   let decoder: InstanceType<typeof TextDecoder> | undefined
-  for await (const bytes of createReadStream(path) as AsyncIterable<Buffer>) {
+  for await (const chunk of chunks) {
+    const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length)
     if (!decoder) {
-      if (archiveStart.test(bytes.toString('hex', 0, 4)) || bytes.toString('latin1', 257, 262) === 'ustar')
-        throw isOnlyFile
-          ? new InvalidInputError(`${path} is an archive`, [], 'Unpack it, and pass the result to --from.')
-          : new Error('it is an archive')
+      if (/^(1f8b|504b0304|fd377a58|28b52ffd|425a68)/.test(bytes.toString('hex', 0, 4)))
+        throw new Error('it is an archive')
       const encoding = wideEncodingOf(bytes)
       if (encoding === 'utf-32') throw new Error('it is not UTF-8 or UTF-16 text')
       decoder = new TextDecoder(encoding)
     }
+    // Windows PowerShell writes UTF-16, and other shells append UTF-8, which would pass for prose.
+    if (decoder.encoding !== 'utf-8' && bytes.includes('metadata'))
+      dump.damage.set(name, 'it mixes UTF-16 and UTF-8')
     const text = decoder.decode(bytes, { stream: true })
     isRelevant ||= /^\W*(apiVersion|kind|metadata|items)"?:/.test(text.slice(0, 200))
     reader.push(text)

@@ -24,7 +24,17 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
   const isWhole = isComplete && dump.damage.size === 0
   /** The resources that were listed for the whole cluster. */
   const listed = new Set<string>()
-  const absentNodes = isWhole ? [] : nodeGaps(dump)
+  const nodes = dump.resources.get('nodes')?.objects
+  const absentNodes = new Set(
+    [...dump.podNodes.keys()].filter((name) => !isWhole && name && !nodes?.has(`/${name}`)),
+  )
+  // A few nodes may join while the dump is made.
+  const lacksNodes =
+    absentNodes.size >= (nodes?.size ?? 0) || [...absentNodes].some((name) => dump.podNodes.get(name))
+  const nodeGaps =
+    absentNodes.size > 0
+      ? [{ ...gap('some Nodes', `pods also run on ${someOf([...absentNodes])}`), lacksPods: lacksNodes }]
+      : []
 
   function locate(path: string) {
     const [pathname = '', query] = path.split('?')
@@ -36,10 +46,19 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
   /** Many dumps have no EndpointSlices, but a Service's selector leads to the same pods. */
   async function sliceOf(namespace: string, name: string): Promise<object> {
     const path = `/api/v1/namespaces/${namespace}`
-    const matchLabels = (await source.tryGet<Service>(`${path}/services/${name}`))?.spec?.selector
+    const { selector: matchLabels, ports = [] } =
+      (await source.tryGet<Service>(`${path}/services/${name}`))?.spec ?? {}
     if (!matchLabels) throw new Error(missing)
+    // A pod without the named port is not an endpoint.
+    const hasPort = ({ spec }: Pod): boolean =>
+      ports.length === 0 ||
+      ports.some(
+        ({ targetPort }) =>
+          typeof targetPort !== 'string' ||
+          spec?.containers.some((one) => one.ports?.some((port) => port.name === targetPort)),
+      )
     const endpoints = await collect(source, `${path}/pods`, (pod: KubeObject & Pod) =>
-      matches({ matchLabels }, pod) && isReady(pod) && !hasEnded(pod)
+      matches({ matchLabels }, pod) && hasPort(pod) && isReady(pod) && !hasEnded(pod)
         ? [{ nodeName: pod.spec?.nodeName, addresses: [] }]
         : [],
     )
@@ -57,8 +76,7 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
       }
       if (!isListed && !(namespace ? namespaces?.has(namespace) : namespaces)) throw new Error(missing)
       // Pods on unknown Nodes would seem to be down.
-      if (resource === 'pods' && absentNodes.length > 0)
-        throw new Error('cannot be judged without their Nodes')
+      if (resource === 'pods' && lacksNodes) throw new Error('cannot be judged without their Nodes')
       if (!namespace) listed.add(resource)
       const matchExpressions = (query.get('labelSelector')?.split(',') ?? []).map((term) => {
         const [key = '', ...values] = term.split('=')
@@ -70,7 +88,8 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
         .filter((one) => !namespace || one.startsWith(`${namespace}/`))
         .sort()) {
         const object = unpack<KubeObject>(objects.get(key) as Uint8Array)
-        if (matches({ matchExpressions }, object)) onObject(object as T)
+        const isSetAside = resource === 'pods' && absentNodes.has((object as Pod).spec?.nodeName ?? '')
+        if (!isSetAside && matches({ matchExpressions }, object)) onObject(object as T)
         // zlib frees its memory only between ticks.
         await new Promise((resume) => process.nextTick(resume))
       }
@@ -86,7 +105,7 @@ export function dumpSource(dump: Dump, isComplete: boolean): DumpSource {
     exec: () => Promise.reject(new Error(missing)),
     resolve: async () => [],
     close() {},
-    gaps: () => [...damageGaps(dump), ...(isWhole ? [] : [...absentNodes, ...namespaceGaps(dump, listed)])],
+    gaps: () => [...damageGaps(dump), ...(isWhole ? [] : [...nodeGaps, ...namespaceGaps(dump, listed)])],
   }
   return source
 }
@@ -102,10 +121,8 @@ const gap = (what: string, reason: string, lacksPods = true): Gap => ({
 const damageGaps = ({ damage }: Dump): Gap[] =>
   [...damage.values()].slice(0, 1).map((reason) => gap(`part of ${someOf([...damage.keys()])}`, reason))
 
-function nodeGaps({ resources, podNodes }: Dump): Gap[] {
-  const absent = [...podNodes].filter((name) => name && !resources.get('nodes')?.objects.has(`/${name}`))
-  return absent.length > 0 ? [gap('some Nodes', `pods also run on ${someOf(absent)}`)] : []
-}
+/** Some tools write no file for an empty list. */
+const withoutWorkloads = ['kube-node-lease', 'kube-public']
 
 /** By default, `kubectl cluster-info dump` has only kube-system and the current namespace. */
 function namespaceGaps({ resources }: Dump, listed: ReadonlySet<string>): Gap[] {
@@ -117,7 +134,7 @@ function namespaceGaps({ resources }: Dump, listed: ReadonlySet<string>): Gap[] 
     const dumped = resources.get(resource)?.namespaces
     // An empty list of a cluster-scoped resource is in no namespace.
     if (!dumped || dumped.has(allNamespaces) || !known.some((one) => dumped.has(one))) return []
-    const absent = known.filter((one) => !dumped.has(one))
+    const absent = known.filter((one) => !dumped.has(one) && !withoutWorkloads.includes(one))
     // kube-node-lease has no workloads, so it is only dumped along with all other namespaces.
     const knowsAll = resources.get('namespaces')?.namespaces.get('') || dumped.has('kube-node-lease')
     if (knowsAll && absent.length === 0) return []
