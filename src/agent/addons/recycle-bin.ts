@@ -62,7 +62,10 @@ export const recycleBinPolicy: readonly Manifest[] = [
         ],
       },
       matchConditions: [
-        { name: 'by-user', expression: "!request.userInfo.username.startsWith('system:')" },
+        {
+          name: 'by-user',
+          expression: "!request.userInfo.username.matches('^system:(kube-|serviceaccount:kube-system:)')",
+        },
         { name: 'retained', expression: "oldObject.spec.persistentVolumeReclaimPolicy == 'Retain'" },
       ],
       validations: [
@@ -118,7 +121,10 @@ function serve({ api, context, reportWaiting, signal }: Duty): void {
     let shared: ReturnType<typeof readSharedVolumes> | undefined
     const all = [...(volumes()?.values() ?? [])]
     if (volumes() && !signal.aborted) binSize.current = sizeOf(all)
-    crowded = crowdedOut(all, Date.parse)
+    crowded = crowdedOut(
+      all.filter(({ isTouched }) => !isTouched),
+      Date.parse,
+    )
     await forEach(volumes()?.values() ?? [], async (volume) => {
       if (!volume.isTouched)
         dueMs = Math.min(dueMs, deadlineOf(volume, Date.parse, crowded.has(volume)) ?? dueMs)

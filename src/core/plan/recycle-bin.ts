@@ -18,7 +18,9 @@ export const markedUidKey = 'holdfast.dev/recycle-bin-uid'
 /** A running agent meets every deadline within this time. */
 export const missedAfterMs = 600_000
 const longestPostponementMs = 24 * 3_600_000
-/** So many volumes stay for the whole retention although they were in use for less. */
+/** It does not follow the retention, because raising that must bring no deadline forward. */
+const shortLifeMs = 72 * 3_600_000
+/** So many short-lived volumes stay for the whole retention. */
 const maxShortLived = 20
 const minKeptMs = 3_600_000
 
@@ -78,12 +80,13 @@ const lifetimeMsOf = ({ metadata, status }: BinVolume, parseTime: ParseTime): nu
 /**
  * Bounds the bin's size. These volumes stay only for as long as they were in use, so they at most double the storage
  * that their workloads need. A limit in bytes would instead evict most of all after a large accident.
+ * @param volumes without those that never expire
  */
 export function crowdedOut(volumes: Iterable<BinVolume>, parseTime: ParseTime): Set<BinVolume> {
   const shortLived = [...volumes]
     .filter(isExpiring)
     .map((volume) => ({ volume, lifetimeMs: lifetimeMsOf(volume, parseTime) }))
-    .filter(({ volume, lifetimeMs }) => lifetimeMs < retentionMsOf(volume))
+    .filter(({ lifetimeMs }) => lifetimeMs < shortLifeMs)
     .sort(
       (one, other) =>
         other.lifetimeMs - one.lifetimeMs ||

@@ -4,7 +4,7 @@ import { printable } from '../../base/printable.ts'
 import { isWebhookUnreachable } from '../../kube/api/admission.ts'
 import { KubeApiError } from '../../kube/api/api.ts'
 import { throwIfStopped } from '../../operations/operation.ts'
-import { groupOf, isClaim, nameOf, templateOfClaim, typeOf, unfinished } from './objects.ts'
+import { callsWorkload, groupOf, isClaim, nameOf, templateOfClaim, typeOf, unfinished } from './objects.ts'
 import { isInput } from './plan.ts'
 import { limitsClaims } from './plan-creation.ts'
 import type { Outcome, Step } from './step.ts'
@@ -29,11 +29,17 @@ export async function applyRestore(target: Target, outcomes: ReadonlyMap<Step, O
   const failedInputs: [Step, Outcome][] = []
   let hasNewInputs = false
   let removal: Promise<string | undefined> | undefined
+  const blockerOf = (step: Step, replacesClaim: boolean): [Step, Outcome] | undefined => {
+    if (replacesClaim)
+      return failedInputs[0] ?? [...outcomes].find(([one]) => isClaim(one.object) && one.obstacle)
+    const input = failedInputs.find(([one, { error = '' }]) => blocks(one, error, step, target))
+    // A webhook without its workload would block the cluster's writes.
+    if (input || !callsWorkload(step.object)) return input
+    return [...outcomes].find(([one, { error }]) => error && groupOf(one.object.apiVersion) === 'apps')
+  }
   const run = async (step: Step, outcome: Outcome): Promise<void> => {
     const replacesClaim = step.action === 'replace' && isClaim(step.object)
-    const [blocker, failure] = replacesClaim
-      ? (failedInputs[0] ?? [...outcomes].find(([one]) => isClaim(one.object) && one.obstacle) ?? [])
-      : (failedInputs.find(([input, { error = '' }]) => blocks(input, error, step, target)) ?? [])
+    const [blocker, failure] = blockerOf(step, replacesClaim) ?? []
     if (blocker && !(replacesClaim && removal)) {
       outcome.error = `not attempted, because ${nameOf(blocker.object)} failed`
       outcome.canRetry = failure?.canRetry
@@ -58,7 +64,8 @@ export async function applyRestore(target: Target, outcomes: ReadonlyMap<Step, O
   for (const [step, outcome] of outcomes) {
     const isDue = step.action !== 'keep' && step.action !== 'skip' && !outcome.isWritten
     if (isDue) await attempt(target, step, outcome, () => run(step, outcome))
-    if (isInput(step.object) && outcome.error !== undefined) failedInputs.push([step, outcome])
+    if (isInput(step.object) && !step.item.namespace && outcome.error !== undefined)
+      failedInputs.push([step, outcome])
     remaining.delete(step.item.object.metadata.uid)
     const needsOwners = step.object.metadata.annotations?.[unfinished] && outcome.missingOwners?.length !== 0
     if (outcome.isWritten && !outcome.kept && needsOwners) open.set(step, outcome)

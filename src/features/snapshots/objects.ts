@@ -30,7 +30,7 @@ export interface AnyObject extends KubeObject {
   data?: unknown
   spec?: Record<string, unknown>
   /** Bindings only. */
-  subjects?: { name?: string; namespace?: string }[]
+  subjects?: { kind?: string; name?: string; namespace?: string }[]
   status?: {
     phase?: string
     conditions?: {
@@ -119,6 +119,12 @@ export const isDefaultAccount = (object: AnyObject): boolean => nameOf(object) =
 
 export const isToken = (object: AnyObject): boolean =>
   typeOf(object) === 'secret' && object.type === 'kubernetes.io/service-account-token'
+
+/** Whether it makes the apiserver call a workload. */
+export const callsWorkload = (object: AnyObject): boolean =>
+  /^((mutating|validating)webhookconfiguration\.admission|apiservice\.api)registration\.k8s\.io$/.test(
+    typeOf(object),
+  )
 
 export const isClaim = (object: AnyObject): boolean => typeOf(object) === 'persistentvolumeclaim'
 

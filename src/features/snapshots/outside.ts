@@ -5,6 +5,7 @@ import { valueAt } from '../../spec/value-at.ts'
 import {
   type AnyObject,
   apiVersionOf,
+  callsWorkload,
   controllerOf,
   type Item,
   nameOf,
@@ -23,12 +24,6 @@ import type { RestoreFacts, Step } from './step.ts'
 const rbac = 'rbac.authorization.k8s.io'
 const roles = [`clusterrole.${rbac}`, `role.${rbac}`]
 const bindings = [`clusterrolebinding.${rbac}`, `rolebinding.${rbac}`]
-/** The apiserver calls these, so they come after the workloads that serve them. */
-const callers = [
-  'mutatingwebhookconfiguration.admissionregistration.k8s.io',
-  'validatingwebhookconfiguration.admissionregistration.k8s.io',
-  'apiservice.apiregistration.k8s.io',
-]
 /** These have rules of their own. */
 const ignored = ['namespace', 'persistentvolume']
 
@@ -40,7 +35,7 @@ function refersTo(object: AnyObject, namespace: string): boolean {
   ]
   return (
     object.metadata.annotations?.['meta.helm.sh/release-namespace'] === namespace ||
-    (callers.includes(typeOf(object)) && services.some((one) => valueAt(one, ['namespace']) === namespace)) ||
+    (callsWorkload(object) && services.some((one) => valueAt(one, ['namespace']) === namespace)) ||
     (object.subjects ?? []).some(
       (one) => one.namespace === namespace || one.name === `system:serviceaccounts:${namespace}`,
     )
@@ -73,7 +68,8 @@ function partsOf({ namespace, past }: RestoreFacts, candidates: readonly Item[])
 
 async function candidatesOf(api: KubeApi, resource: Resource): Promise<Item[]> {
   const type = typeOfResource(resource)
-  const mayRefer = [...roles, ...bindings, ...callers].includes(type)
+  const mayRefer =
+    [...roles, ...bindings].includes(type) || /^(admission|api)registration\.k8s\.io$/.test(resource.group)
   if (ignored.includes(type) || (resource.isNamespaced && !mayRefer)) return []
   const query = mayRefer ? '' : '?labelSelector=app.kubernetes.io/managed-by%3DHelm'
   const [apiVersion, items] = [apiVersionOf(resource), [] as Item[]]
@@ -107,14 +103,28 @@ export async function readMissingParts(
   const candidates = await mapLimit(resources, maxConcurrentRequests, (resource) =>
     candidatesOf(sides.past.api, resource).catch(unknown(typeOfResource(resource))),
   )
-  const ifMissing = async (item: Item): Promise<Item[]> =>
-    (await sides.live.tryGet(pathOf(item, '')))
-      ? []
-      : [{ ...item, object: await getExact(sides.past.api, pathOf(item, '')) }]
+  async function ifMissing(item: Item): Promise<Item[]> {
+    if (await sides.live.tryGet(pathOf(item, ''))) return []
+    // It went with its own namespace.
+    const home = item.namespace && (await sides.live.tryGet(`/api/v1/namespaces/${item.namespace}`))
+    if (item.namespace && (!home || home.metadata?.deletionTimestamp)) return []
+    return [{ ...item, object: await getExact(sides.past.api, pathOf(item, '')) }]
+  }
   const missing = await mapLimit(partsOf(facts, candidates.flat()), maxConcurrentRequests, (item) =>
     ifMissing(item).catch(unknown(nameOf(item.object))),
   )
   return missing.flat()
+}
+
+/** A binding may also grant its role to others, so the plan shows them all. */
+function describe({ namespace, object }: Item): string {
+  const place = namespace ? `in the namespace ${namespace}` : 'cluster-wide'
+  const subjects = (object.subjects ?? []).map(
+    (one) => `${one.kind} ${one.namespace ? `${one.namespace}/` : ''}${one.name}`,
+  )
+  return subjects.length > 0
+    ? `${place}, and grants ${valueAt(object, ['roleRef', 'name'])} to ${subjects.join(', ')}`
+    : place
 }
 
 /** Adds the missing parts to a namespace's steps. Pure. @param isRequested undefined if the user has not decided */
@@ -124,12 +134,10 @@ export function withParts(
   facts: RestoreFacts,
   isRequested: boolean | undefined,
 ): Step[] {
-  const where = ({ namespace }: Item): string =>
-    namespace ? `in the namespace ${namespace}` : 'cluster-wide'
   if (!isRequested) {
     const skipped = missing.map((item): Step => {
       const step: Step = { action: 'skip', item, object: item.object, fields: [] }
-      const why = `it is part of this application, but ${where(item)}`
+      const why = `it is part of this application, but ${describe(item)}`
       return isRequested === false
         ? { ...step, warning: why }
         : {
@@ -141,8 +149,8 @@ export function withParts(
   }
   const created = missing.map((item): Step => {
     const step = planCreation(item, portable(item.object), facts)
-    return { ...step, warning: [`it is ${where(item)}`, step.warning].filter(Boolean).join('; ') }
+    return { ...step, warning: [`it is ${describe(item)}`, step.warning].filter(Boolean).join('; ') }
   })
-  const isLast = ({ object }: Step): boolean => callers.includes(typeOf(object))
+  const isLast = ({ object }: Step): boolean => callsWorkload(object)
   return [...created.filter((step) => !isLast(step)), ...steps, ...created.filter(isLast)]
 }

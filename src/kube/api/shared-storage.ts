@@ -38,7 +38,9 @@ function placesOf({ spec: { csi, nfs, local, hostPath, nodeAffinity } = {} }: Pe
     }
     // ceph-csi's guide for static PVs uses the image's name as the handle, or sets `rootPath`.
     const ids = [volumeHandle, given['imageName']].flatMap((id) => (id ? encodeURIComponent(id) : []))
-    const paths = [given['subvolumePath'], given['rootPath']].flatMap((path) => path ?? [])
+    // A volume that only mounts a snapshot has its source's parent directory, with a trailing slash.
+    const own = given['subvolumePath']?.endsWith('/') ? undefined : given['subvolumePath']
+    const paths = [own, given['rootPath']].flatMap((path) => path ?? [])
     return [...ids.map((id) => at(`${driver} ID`, id)), ...paths.map((path) => at(driver, path))]
   }
   const path = (local ?? hostPath)?.path

@@ -55,7 +55,13 @@ async function readBin(api: KubeApi, { namespace, volume: name }: BinSelection =
       'Nothing was changed. See `holdfast recycle-bin list`.',
     )
   if (found.length === 0) return []
-  const [crowded, shared] = [crowdedOut(all, Date.parse), await readSharedVolumes(api)]
+  const [crowded, shared] = [
+    crowdedOut(
+      all.filter((one) => !whyItStays(one, Date.parse)),
+      Date.parse,
+    ),
+    await readSharedVolumes(api),
+  ]
   return found.map((volume) => {
     const { metadata, spec } = volume
     const user = shared.get(metadata?.name)

@@ -196,6 +196,12 @@ const disk = (node: string) => ({
 
 test.each([
   ['a static CephFS PV', ceph('1', { subvolumePath: '/v/a' }), ceph('2', { rootPath: '/v/a' }), true],
+  [
+    'the source of a mounted snapshot',
+    ceph('1', { subvolumePath: '/v/a/' }),
+    ceph('2', { subvolumePath: '/v/a/b' }),
+    false,
+  ],
   ['a static RBD PV', ceph('1', { imageName: 'csi-vol-1' }), ceph('csi-vol-1'), true],
   [
     'another image of the pool',
@@ -240,6 +246,9 @@ test('thousands of short-lived volumes stay for an hour, and push out no other',
   }
 
   expect(keptHours([...many(3000, 0.1), ...many(100, 500), lived(3, 'db')])).toEqual({ 1: 2981, 72: 120 })
+  const longer = [...many(20, 240), lived(5, 'young')]
+  for (const { metadata } of longer) metadata.labels = { [recycleBinKey]: '720h' }
+  expect(keptHours(longer)).toEqual({ 720: 21 })
   expect(keptHours(many(30, 24))).toEqual({ 24: 10, 72: 20 })
 })
 

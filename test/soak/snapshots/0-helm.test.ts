@@ -105,7 +105,10 @@ beforeAll(async () => {
   live = await startControlPlane()
   chart = writeChart(join(live.cli.cwd, 'chart'), templates)
   await inBoth('install', chart, '--create-namespace', '--set=version=1,debug=true')
+  await live.kubectl('create namespace preview')
+  await live.kubectl('create -n preview rolebinding deployer --clusterrole=edit --serviceaccount=lost:app')
   snapshot = await live.save('installed.db')
+  await live.kubectl('delete namespace preview')
   await helm('lost', 'uninstall', '--cascade=foreground', '--wait')
 })
 afterAll(() => live?.stop())
@@ -115,16 +118,25 @@ test('without the flag, a restore names the parts outside the namespace, creates
 
   expect(code).toBe(1)
   expect(objects.flatMap(({ object, error }) => (error ? object : [])).sort()).toEqual(outside)
+  expect(JSON.stringify(objects)).toContain('grants lost to ServiceAccount lost/app')
   expect(await live.kubectl('get clusterroles -o name')).not.toContain('/lost')
   expect((await restore('--no-cluster-objects')).code).toBe(0)
 })
 
-test('with the flag, the release equals one that was never deleted', async () => {
-  const { code, objects } = await restore('--cluster-objects')
+test('a webhook is not restored without its workload', async () => {
+  await live.kubectl('delete -n lost deployment/app')
+  await live.kubectl('create -n lost quota none --hard=count/deployments.apps=0')
+  await expect.poll(() => live.kubectl('get -n lost quota/none'), { timeout: 30_000 }).toContain('0/0')
 
-  expect([code, objects.flatMap(({ object, action }) => (action === 'create' ? object : [])).sort()]).toEqual(
-    [0, outside],
-  )
+  expect((await restore('--cluster-objects')).code).toBe(1)
+
+  expect(await live.kubectl('get validatingwebhookconfigurations -o name')).not.toContain('/lost')
+  await live.kubectl('delete -n lost quota/none')
+})
+
+test('with the flag, the release equals one that was never deleted', async () => {
+  expect((await restore('--cluster-objects')).code).toBe(0)
+
   expect(await stateOf('lost')).toEqual(await stateOf('kept'))
 })
 
