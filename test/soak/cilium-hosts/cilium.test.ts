@@ -141,16 +141,12 @@ describe('with hosts that boot again', () => {
   test(
     'a deleted Node returns, and validate warns about its pods until the host reboots',
     async () => {
-      const ranges = () => kubectl(host('b'), 'get', 'ciliumnodes', '--output=wide')
-      console.log(await ranges(), await kubectl(host('b'), 'get', 'pods', '-A', '--output=wide'))
       await remove(target(), '/api/v1/nodes/host-d')
 
       await eventually('it is back', 2 * minutes, async () =>
         expect(isReady(await get(target(), '/api/v1/nodes/host-d'))).toBe(true),
       )
       await sh(host('b'), 'sleep 30')
-      console.log(await ranges(), await kubectl(host('b'), 'get', 'pods', '-A', '--output=wide'))
-      console.log((await start(['validate', 'cluster', 'shop'])).said)
       expect(await run(validate)).toContain('holdfast host reboot host-d')
 
       await run(['host', 'reboot', 'host-d', '--cluster=shop', '--yes'])
