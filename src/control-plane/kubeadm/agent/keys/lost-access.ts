@@ -70,7 +70,7 @@ async function createAdminRole(ca: CertificatePair): Promise<void> {
   const subject = { commonName: 'holdfast-agent', organizations: ['system:masters'] }
   const { certPem, keyPem } = await issueCertificate(ca, { ...subject, usages: 'client', days: 1 })
   const api = kubeApi({
-    server: serverIn(textOf(inKubernetes('admin.conf'))),
+    server: serverIn(textOf(inKubernetes('admin.conf'))) ?? '',
     ca: textOf(inKubernetes('pki/ca.crt')) ?? '',
     cert: certPem,
     key: keyPem,
