@@ -120,18 +120,21 @@ describe('a private CA', () => {
 })
 
 describe('a bucket that denies deletion', () => {
-  test('receives backups and keeps them, while the local ones expire', async () => {
-    bucket.refusals['DELETE'] = 'AccessDenied'
-    await use({ ...bucket.spec, retention: { hourly: 1, daily: 0, weekly: 0 } })
-    for (const hours of [9, 6, 3]) await backUp(hours)
-    const backups = await backupsByName(operation, 'try')
+  test.each(['AccessDenied', 'RetentionPolicyNotMet'])(
+    'with %s receives backups and keeps them, while the local ones expire',
+    async (code) => {
+      bucket.refusals['DELETE'] = code
+      await use({ ...bucket.spec, retention: { hourly: 1, daily: 0, weekly: 0 } })
+      for (const hours of [9, 6, 3]) await backUp(hours)
+      const backups = await backupsByName(operation, 'try')
 
-    await backups.prune('try')
+      await backups.prune('try')
 
-    expect(await own()).toHaveLength(1)
-    expect(await backups.list('try')).toHaveLength(3)
-    expect(bed.notes().join()).toContain('lifecycle')
-  })
+      expect(await own()).toHaveLength(1)
+      expect(await backups.list('try')).toHaveLength(3)
+      expect(bed.notes().join()).toContain('lifecycle')
+    },
+  )
 
   test.each([
     ['PUT', 'AccessDenied'],
