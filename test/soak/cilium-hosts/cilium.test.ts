@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { execa } from 'execa'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
-import { kubectl, sh } from '../../e2e/support/administrator.ts'
+import { sh } from '../../e2e/support/administrator.ts'
 import { ensure, get, isReady, remove, type Target, targetIn } from '../../e2e/support/client.ts'
 import { bootAgain, convertTo, hostBed } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
@@ -141,16 +141,12 @@ describe('with hosts that boot again', () => {
   test(
     'a deleted Node returns, and validate warns about its pods until the host reboots',
     async () => {
-      const ranges = () => kubectl(host('b'), 'get', 'ciliumnodes', '--output=wide')
-      console.log(await ranges(), await kubectl(host('b'), 'get', 'pods', '-A', '--output=wide'))
       await remove(target(), '/api/v1/nodes/host-d')
 
       await eventually('it is back', 2 * minutes, async () =>
         expect(isReady(await get(target(), '/api/v1/nodes/host-d'))).toBe(true),
       )
       await sh(host('b'), 'sleep 30')
-      console.log(await ranges(), await kubectl(host('b'), 'get', 'pods', '-A', '--output=wide'))
-      console.log((await start(['validate', 'cluster', 'shop'])).said)
       expect(await run(validate)).toContain('holdfast host reboot host-d')
 
       await run(['host', 'reboot', 'host-d', '--cluster=shop', '--yes'])
