@@ -66,6 +66,11 @@ const cases = {
     },
     ['RecycleBinLarge'],
   ],
+  'an agent has given up': [
+    {},
+    { 'holdfast_agent_waiting{part="automatic restart-kubelet"}': always(1) },
+    ['AgentNeedsOperator'],
+  ],
   'a master stays down': [twoOfThree, {}, masterDown],
   'an apiserver stays down': [{}, { 'holdfast_apiserver_ready{}': always(0) }, masterDown],
   'etcd is stopped on purpose': [
