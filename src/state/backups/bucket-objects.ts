@@ -192,7 +192,7 @@ export function bucketObjects(
     async remove(name) {
       const answer = await ask(name, { method: 'DELETE' }, [200, 204, 403, 404, 409])
       if (![403, 409].includes(answer.status)) return
-      // Each provider has its own code for a locked object, so only those about credentials are told apart.
+      // Each provider has its own code for a locked object, so every code counts except credential errors.
       const { code } = awsError(answer.text)
       if (/Signature|Token|AccessKey|Skewed/.test(code)) throw refusal(answer)
       throw new DeletionDeniedError('backups-unavailable', `${location} denies deletion (${code})`, {

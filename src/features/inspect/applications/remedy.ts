@@ -57,7 +57,7 @@ const prerequisites: Partial<Record<NonNullable<Recovery['cause']>, string>> = {
 function manualFix(
   workload: Workload,
   pod: Replica,
-  { outlook, cause, losesQuorum }: Outage & Recovery,
+  { outlook, cause }: Recovery,
   { volumesOf, nodeByName, terminatingClaimOf, minReplicas }: Snapshot,
   replicas: number,
 ): string | undefined {
@@ -66,7 +66,7 @@ function manualFix(
   if (claim) return `Copy its data to a new PVC, because ${claim} is deleted once its pods stop`
   if (outlook === noWorkerLeft.outlook) return 'Add a worker elsewhere'
   if (cause === 'nfs') return 'Move its data to storage that does not depend on one node'
-  if (losesQuorum || quorumOf(workload) > 1)
+  if (quorumOf(workload) > 1)
     return 'Run an odd number of members, and spread them so that no node or zone has half of them'
   if (kind === 'Pod') return 'Run it as a Deployment with two replicas'
   if (kind === 'DaemonSet') return 'Let it run on more nodes and zones'

@@ -44,6 +44,9 @@ export async function inspectDump(path: string, options: DumpOptions): Promise<I
   }
 }
 
+/** gzip, zip, xz, zstd and bzip2. */
+const archiveStart = /^(1f8b|504b0304|fd377a58|28b52ffd|425a68)/
+
 const isWanted = (path: string): boolean => /^[^.].*\.(json|ya?ml)$/i.test(basename(path))
 
 /**
@@ -100,7 +103,7 @@ async function readFile(dump: Dump, chunks: Chunks, name: string, isOnlyFile: bo
   for await (const chunk of chunks) {
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length)
     if (!decoder) {
-      if (/^(1f8b|504b0304|fd377a58|28b52ffd|425a68)/.test(bytes.toString('hex', 0, 4)))
+      if (archiveStart.test(bytes.toString('hex', 0, 4)) || bytes.toString('latin1', 257, 262) === 'ustar')
         throw new Error('it is an archive')
       const encoding = wideEncodingOf(bytes)
       if (encoding === 'utf-32') throw new Error('it is not UTF-8 or UTF-16 text')
