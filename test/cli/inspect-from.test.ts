@@ -171,7 +171,8 @@ test.each<[string, Files, RegExp]>([
   ['a table', 'NAME   STATUS\nw-a    Ready\n', /no Kubernetes Nodes/],
   ['a kubeconfig', 'apiVersion: v1\nkind: Config\nusers: []\n', /no Kubernetes Nodes/],
   ['binary data', Buffer.alloc(200_000, 0x81), /no Kubernetes Nodes/],
-  ['a zip archive', Buffer.from('504b0304', 'hex'), /archive/],
+  ['a bzip2 archive', Buffer.from('BZh9'), /bzip2 archive/],
+  ['a truncated zip archive', Buffer.from('504b0304', 'hex'), /truncated/],
   ['a huge object', `metadata: ${'x'.repeat(5e6)}`, /too large/],
   ['an invalid Node', json(as('Node', [{ metadata: { name: 7 } }])), /invalid Node/],
   ['two clusters', json([...all, ...kubernetes('1'), ...kubernetes('2')]), /several clusters/],
@@ -321,6 +322,39 @@ test('reads archives without writing or following anything, and reports a trunca
 
   expect(readdirSync(cli.cwd)).toEqual(files)
   expect((await inspect(tar('-z').subarray(0, -300), '--assume-complete')).code).toBe(5)
+})
+
+test('reads a zip archive, and notices a changed byte in it', async () => {
+  write('bundle', {
+    'nodes.json': json(list(nodes, 'Node')),
+    'pods/all.json': json(list([...dns, web], 'Pod')),
+  })
+  const zip = (method: string) => {
+    const script = `import zipfile
+with zipfile.ZipFile('bundle.zip', 'w', zipfile.${method}) as archive:
+  for name in ['bundle', 'bundle/nodes.json', 'bundle/pods/all.json']: archive.write(name)`
+    execFileSync('python3', ['-c', script], { cwd: cli.cwd })
+    return readFileSync(join(cli.cwd, 'bundle.zip'))
+  }
+  const expected = await inspect(json(list(all)), '--assume-complete')
+
+  expect(await inspect(zip('ZIP_DEFLATED'), '--assume-complete')).toEqual(expected)
+
+  const changed = zip('ZIP_STORED')
+  changed.write('Z', changed.indexOf('web-w-c'))
+  const { code, lacks } = await inspect(changed, '--assume-complete')
+  expect(code).toBe(5)
+  expect(lacks).toContain('all.json is damaged')
+})
+
+test('an archive inside a dump makes it partial, whatever its name', async () => {
+  write('inner', { 'pods.json': json(list([web], 'Pod')) })
+  write('dump/more.json', execFileSync('tar', ['-c', 'inner'], { cwd: cli.cwd }))
+
+  const { code, lacks } = await inspect({ 'all.json': json(list(all)) }, '--assume-complete')
+
+  expect(code).toBe(5)
+  expect(lacks).toContain('it is an archive')
 })
 
 test('a dump in two encodings is partial', async () => {

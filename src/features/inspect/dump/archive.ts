@@ -1,5 +1,8 @@
+import { createReadStream } from 'node:fs'
+import { stat } from 'node:fs/promises'
 import { pipeline, Readable } from 'node:stream'
-import { createGunzip, createZstdDecompress } from 'node:zlib'
+import { crc32, createGunzip, createZstdDecompress } from 'node:zlib'
+import type { Entry, ZipFile } from 'yauzl'
 import { InvalidInputError } from '../../../base/errors.ts'
 
 /** Reads archives as a stream. Nothing is written, so the paths and links in an archive cannot lead anywhere. */
@@ -26,49 +29,91 @@ async function peek(chunks: Chunks): Promise<{ head: Buffer; all: Chunks }> {
   return { head, all: all() }
 }
 
+const magicNumbers = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a58', zip: '504b0304', bzip2: '425a68' }
+
+/** The format of an archive or a compressed file, by its first bytes. Pure. */
+export function archiveFormat(head: Buffer): string | undefined {
+  if (head.toString('latin1', 257, headBytes) === 'ustar') return 'tar'
+  return Object.entries(magicNumbers).find(([, magic]) => head.toString('hex', 0, 4).startsWith(magic))?.[0]
+}
+
+function checkSize(unpackedBytes: number, file: string): void {
+  if (unpackedBytes > maxUnpackedBytes)
+    throw new InvalidInputError(
+      `${file} is too large: it unpacks to more than ${maxUnpackedBytes / 1e9} GB`,
+      [],
+      'Unpack only its JSON and YAML files, and pass that directory to --from.',
+    )
+}
+
 async function* limited(chunks: Chunks, file: string): Chunks {
   let bytes = 0
   for await (const chunk of chunks) {
     bytes += chunk.length
-    if (bytes > maxUnpackedBytes)
-      throw new InvalidInputError(
-        `${file} is too large: it unpacks to more than ${maxUnpackedBytes / 1e9} GB`,
-        [],
-        'Unpack only its JSON and YAML files, and pass that directory to --from.',
-      )
+    checkSize(bytes, file)
     yield chunk
   }
 }
 
-async function decompressed(chunks: Chunks, file: string): Promise<Chunks> {
-  const { head, all } = await peek(chunks)
-  const magic = head.toString('hex', 0, 4)
+async function decompressed(chunks: Chunks, format: string | undefined, file: string): Promise<Chunks> {
   // The reader gets any error from the last stream.
-  if (magic.startsWith('1f8b')) return pipeline(all, createGunzip(), () => {})
-  if (magic === '28b52ffd') return pipeline(all, createZstdDecompress(), () => {})
-  if (magic === 'fd377a58') {
+  if (format === 'gzip') return pipeline(chunks, createGunzip(), () => {})
+  if (format === 'zstd') return pipeline(chunks, createZstdDecompress(), () => {})
+  if (format === 'xz') {
     const { XzReadableStream } = (await import('xz-decompress')).default
-    return new XzReadableStream(Readable.toWeb(Readable.from(all)))
+    return new XzReadableStream(Readable.toWeb(Readable.from(chunks)))
   }
-  if (/^(504b0304|425a68)/.test(magic))
+  if (format === 'bzip2')
+    throw new InvalidInputError(`${file} is a bzip2 archive`, [], 'Unpack it, and pass the result to --from.')
+  return chunks
+}
+
+interface ArchivedFile {
+  path?: string
+  chunks: Chunks
+}
+
+/** yauzl checks an entry's size, but not its checksum. */
+async function* entryChunks(zip: ZipFile, entry: Entry): Chunks {
+  let checksum = 0
+  for await (const chunk of await zip.openReadStreamPromise(entry)) {
+    checksum = crc32(chunk, checksum)
+    yield chunk
+  }
+  if (checksum !== entry.crc32) throw new Error(`${entry.fileName} is damaged`)
+}
+
+async function* filesInZip(file: string): AsyncIterable<ArchivedFile> {
+  // Its index is at its end.
+  if (!(await stat(file)).isFile())
     throw new InvalidInputError(
-      `${file} is a zip or bzip2 archive`,
+      'A zip archive cannot be read from a pipe',
       [],
-      'Unpack it, and pass the result to --from.',
+      'Save it to a file, and pass that to --from.',
     )
-  return all
+  const zip = await (await import('yauzl')).default.openPromise(file)
+  let bytes = 0
+  for await (const entry of zip.eachEntry()) {
+    bytes += entry.uncompressedSize
+    checkSize(bytes, file)
+    if (!entry.fileName.endsWith('/')) yield { path: entry.fileName, chunks: entryChunks(zip, entry) }
+  }
 }
 
 /**
- * The regular files of a tar archive, or else the file itself, without a path. Either may be compressed.
+ * The files of a zip or tar archive, or else the file itself, without a path. The last two may be compressed.
  * @throws InvalidInputError
  */
-export async function* filesIn(
-  chunks: Chunks,
-  file: string,
-): AsyncIterable<{ path?: string; chunks: Chunks }> {
-  const { head, all } = await peek(limited(await decompressed(chunks, file), file))
-  if (head.toString('latin1', 257, headBytes) !== 'ustar') return yield { chunks: all }
+export async function* filesIn(file: string): AsyncIterable<ArchivedFile> {
+  const stream = createReadStream(file)
+  const packed = await peek(stream)
+  const format = archiveFormat(packed.head)
+  if (format === 'zip') {
+    stream.destroy()
+    return yield* filesInZip(file)
+  }
+  const { head, all } = await peek(limited(await decompressed(packed.all, format, file), file))
+  if (archiveFormat(head) !== 'tar') return yield { chunks: all }
   const { entries } = await import('tar/core')
   for await (const entry of entries(all, { strict: true }))
     if (entry.type === 'File') yield { path: entry.path, chunks: entry.body }

@@ -7,7 +7,7 @@ import { wideEncodingOf } from '../../../spec/input.ts'
 import { gatherWithApplications } from '../applications/read.ts'
 import { hostOf } from '../facts.ts'
 import { type Inspection, inspectionOf, type ReportOptions } from '../report.ts'
-import { type Chunks, filesIn } from './archive.ts'
+import { archiveFormat, type Chunks, filesIn } from './archive.ts'
 import { type Dump, dumpCommand, emptyDump, fileHandler } from './contents.ts'
 import { documentReader } from './documents.ts'
 import { dumpSource } from './source.ts'
@@ -44,9 +44,6 @@ export async function inspectDump(path: string, options: DumpOptions): Promise<I
   }
 }
 
-/** gzip, zip, xz, zstd and bzip2. */
-const archiveStart = /^(1f8b|504b0304|fd377a58|28b52ffd|425a68)/
-
 const isWanted = (path: string): boolean => /^[^.].*\.(json|ya?ml)$/i.test(basename(path))
 
 /**
@@ -66,7 +63,7 @@ async function readDump(path: string): Promise<Dump> {
     try {
       if (!isDirectory && at !== path) return await readFile(dump, createReadStream(at), name, false)
       if (!isDirectory) {
-        for await (const one of filesIn(createReadStream(at), at))
+        for await (const one of filesIn(at))
           if (!one.path || isWanted(one.path)) await readFile(dump, one.chunks, one.path ?? name, !one.path)
         return
       }
@@ -103,8 +100,7 @@ async function readFile(dump: Dump, chunks: Chunks, name: string, isOnlyFile: bo
   for await (const chunk of chunks) {
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length)
     if (!decoder) {
-      if (archiveStart.test(bytes.toString('hex', 0, 4)) || bytes.toString('latin1', 257, 262) === 'ustar')
-        throw new Error('it is an archive')
+      if (archiveFormat(bytes)) throw new Error('it is an archive')
       const encoding = wideEncodingOf(bytes)
       if (encoding === 'utf-32') throw new Error('it is not UTF-8 or UTF-16 text')
       decoder = new TextDecoder(encoding)
