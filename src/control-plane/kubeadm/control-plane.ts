@@ -36,8 +36,8 @@ import type { StepContext } from './steps/step-context.ts'
 export interface KubeadmCluster {
   context: StepContext
   declaration: Declaration
-  /** Access with short timeouts, for checks. */
-  fastAccess: Access
+  /** Access for checks, which counts anything slower than this as down. */
+  checkAccess(timeoutMs: number): Access
   /** Drops all cached clients. */
   reconnect(): StepContext
   /** Tells the other operators about new addresses. */
@@ -46,13 +46,19 @@ export interface KubeadmCluster {
   report: Report
 }
 
+/**
+ * A request that times out loses its SSH relay, and opening the next one adds to a busy host's load. So once a command
+ * waits for the cluster, its checks are patient.
+ */
+const checkTimeoutsMs = { once: 3_000, waiting: 10_000 }
+
 const findTools = `PATH=${toolsPath}; command -v etcd; command -v etcdctl; command -v etcdutl`
 
 /** The control plane of a kubeadm cluster. Its keys are on the masters, and it has a single etcd cluster. */
 export function kubeadmControlPlane({
   context,
   declaration,
-  fastAccess,
+  checkAccess,
   reconnect,
   publishMoves,
   home,
@@ -60,6 +66,7 @@ export function kubeadmControlPlane({
 }: KubeadmCluster): ControlPlane {
   const { cluster, store, agents } = context
   const { name } = cluster.metadata
+  let checkTimeoutMs = checkTimeoutsMs.once
 
   async function createKeys(): Promise<void> {
     if (borrowedBackupKey(await readSpecCache(store, name))) return
@@ -115,7 +122,8 @@ export function kubeadmControlPlane({
     },
     createKeys,
     check({ waiting, ...options }) {
-      const runOnce = () => checkHosts(fastAccess, declaration, options)
+      if (waiting) checkTimeoutMs = checkTimeoutsMs.waiting
+      const runOnce = () => checkHosts(checkAccess(checkTimeoutMs), declaration, options)
       return waiting ? waitForResults(runOnce, waiting) : runOnce()
     },
     // An administrator may have installed any version, and the plan checks the rest.

@@ -50,12 +50,13 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
   const locks = new Map<string, OperatorLock>()
   const accesses = new Map<string, Access>()
 
-  function access({ metadata, spec }: ClusterSpec, failsFast = false): Access {
+  function access({ metadata, spec }: ClusterSpec, checkTimeoutMs?: number): Access {
     const options = cloud.ssh?.(metadata.name) ?? context
     const hasBalancer = spec.balancer !== undefined
-    const key = JSON.stringify([metadata.name, spec.hosts, failsFast, hasBalancer])
+    const key = JSON.stringify([metadata.name, spec.hosts, checkTimeoutMs, hasBalancer])
     const found =
-      accesses.get(key) ?? openAccess(metadata.name, spec.hosts ?? [], { ...options, failsFast, hasBalancer })
+      accesses.get(key) ??
+      openAccess(metadata.name, spec.hosts ?? [], { ...options, checkTimeoutMs, hasBalancer })
     accesses.set(key, found)
     return found
   }
@@ -111,7 +112,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       return kubeadmControlPlane({
         context: contextOf(cluster),
         declaration,
-        fastAccess: access(cluster, true),
+        checkAccess: (timeoutMs) => access(cluster, timeoutMs),
         home,
         report,
         publishMoves: (moves) => publishMoves(revisions.context, cluster.metadata.name, moves),

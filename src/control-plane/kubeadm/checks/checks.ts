@@ -97,13 +97,11 @@ export async function checkHosts(
   return isThorough ? [...results, ...(await commonChecks(access, declaration, observed, beside))] : results
 }
 
-const responseTimeoutMs = 3_000
-
 /** The apiserver pod's status is unreliable, because kubelet's probes go through the load balancer. */
-async function apiserverError({ apiserverOn }: Access, host: SshHost): Promise<string[]> {
+async function apiserverError({ apiserverOn, timeoutMs }: Access, host: SshHost): Promise<string[]> {
   try {
     const api = kubeApi(await apiserverOn(host))
-    await api.rawGet(readinessPath, { timeoutMs: responseTimeoutMs }).finally(() => api.close())
+    await api.rawGet(readinessPath, { timeoutMs }).finally(() => api.close())
     return []
   } catch (error) {
     return [`${host.name}: its apiserver is not ready: ${failedChecksIn(messageOf(error))}`]

@@ -13,6 +13,8 @@ export interface Access extends Clients {
   hostOf(name: string, address: string): SshHost
   /** The declared masters and spares. Any of them may be a master now. */
   masters: readonly SshHost[]
+  /** How long an apiserver or etcd member may take to respond. */
+  timeoutMs: number
   /**
    * Logs in to every node, or with `isQuick` to only a sample of the healthy workers.
    * @throws HoldfastError `cluster-not-supported` for external etcd, unless the caller plans no changes
@@ -21,16 +23,17 @@ export interface Access extends Clients {
 }
 
 export interface AccessOptions extends SshOptions {
-  /** Uses short timeouts, for checks: anything that is slow to respond counts as down. */
-  failsFast?: boolean
+  /** For checks: anything that is slower to respond counts as down, and hosts that are down are not waited for. */
+  checkTimeoutMs?: number | undefined
   /** Whether the spec chooses a load balancer. */
   hasBalancer?: boolean
 }
 
-const timeoutsMs = { default: 10_000, fast: 3_000 }
+const defaultTimeoutMs = 10_000
 
 export function openAccess(cluster: string, hosts: readonly HostSpec[], options: AccessOptions): Access {
-  const { failsFast = false, hasBalancer = false } = options
+  const { checkTimeoutMs, hasBalancer = false } = options
+  const timeoutMs = checkTimeoutMs ?? defaultTimeoutMs
   const hostOf = (name: string, address: string): SshHost =>
     connectTo(
       hosts.find((host) => host.name === name) ?? { ...hosts[0], name, address, role: 'node' },
@@ -39,15 +42,12 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
   const masters = poolAmong(hosts).map(({ name, address }) => hostOf(name, address))
   const pool = hasSpares(hosts) ? masters.map(({ name }) => name) : []
   const workers = hosts.flatMap(({ name, role }) => (role === 'node' ? name : []))
-  const clients = openClients({
-    cluster,
-    masters,
-    timeoutMs: timeoutsMs[failsFast ? 'fast' : 'default'],
-  })
+  const clients = openClients({ cluster, masters, timeoutMs })
   return {
     ...clients,
     hostOf,
     masters,
+    timeoutMs,
     observe({ isQuick, ...asked } = {}) {
       // Only a login records a host key.
       const skippable = isQuick && !options.acceptNewHostKeys ? workers : []
@@ -57,7 +57,7 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
         hostOf,
         cluster,
         pool,
-        failsFast,
+        failsFast: checkTimeoutMs !== undefined,
         hasBalancer,
         skippable,
       })
