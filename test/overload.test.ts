@@ -11,6 +11,12 @@ test('a test of outages excuses a time-out only on a starved host, while other w
   expect(beyondOverload({ runs: [lost], slowAtMs: [10_000] }, starved)).toEqual([lost])
 })
 
+test('it excuses requests that waited on a starved host, and were then cut off together', () => {
+  const piled = { fromMs: 60_000, toMs: 71_000, count: 85, reason: 'socket hang up', waitedMs: 11_500 }
+  expect(beyondOverload({ runs: [piled], slowAtMs: [59_000] }, starved)).toEqual([])
+  expect(beyondOverload({ runs: [piled], slowAtMs: [59_000] }, idle)).toEqual([piled])
+})
+
 test.each([
   { ...lost, reason: 'connect ECONNREFUSED 10.0.0.1:6443' },
   { ...lost, reason: '403 forbidden' },

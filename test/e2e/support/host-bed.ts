@@ -157,7 +157,10 @@ export async function watchForOutage(target: Target): Promise<() => Promise<void
       wasSaturated(fromMs, toMs) || isNearStall(fromMs, stalls)
     const counted = beyondHandOver(isSoak ? writes.runs : beyondOverload(writes, wasHeldUp))
     const evidence = [
-      ...counted.map(describeRun),
+      ...counted.map((run) => `${describeRun(run)}; overloaded: ${wasHeldUp(run.fromMs, run.toMs + 1_000)}`),
+      `${writes.runs.length - counted.length} more runs were excused`,
+      `the last slow writes: ${writes.slowAtMs.slice(-3).map(timeOf)}`,
+      `it ended at ${timeOf(Date.now())}`,
       `the disk stalled at: ${stalls.map(({ fromMs }) => timeOf(fromMs))}`,
     ]
     expect(counted, evidence.join('; ')).toEqual([])

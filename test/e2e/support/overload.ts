@@ -28,9 +28,10 @@ export function beyondOverload(
   { runs, slowAtMs }: Pick<Writes, 'runs' | 'slowAtMs'>,
   wasHeldUp: (fromMs: number, toMs: number) => boolean,
 ): FailedRun[] {
-  const isExplained = ({ reason, fromMs, toMs }: FailedRun): boolean =>
+  const isExplained = ({ reason, fromMs, toMs, waitedMs = 0 }: FailedRun): boolean =>
     outOfTime.test(reason) &&
-    toMs - fromMs <= nearMs &&
+    // Requests pile up on a starved apiserver, and fail together when an agent closes its connections.
+    toMs - (fromMs + waitedMs) <= nearMs &&
     moments(fromMs - nearMs / 2, toMs + nearMs / 2).some((atMs) => wasHeldUp(atMs, atMs + 1_000)) &&
     slowAtMs.some((atMs) => atMs >= fromMs - nearMs && atMs <= toMs + nearMs)
   return runs.filter((run) => !isExplained(run))

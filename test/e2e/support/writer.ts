@@ -7,6 +7,8 @@ export interface FailedRun {
   toMs: number
   count: number
   reason: string
+  /** The longest time that one of them took to fail. */
+  waitedMs?: number
 }
 
 export interface Writes {
@@ -44,24 +46,30 @@ export interface Kept {
 
 interface Failure {
   sentMs: number
+  failedMs: number
   reason: string
 }
 
 function runsOf(failures: readonly Failure[]): FailedRun[] {
   const runs: FailedRun[] = []
-  for (const { sentMs, reason } of failures.toSorted((one, other) => one.sentMs - other.sentMs)) {
+  for (const { sentMs, failedMs, reason } of failures.toSorted((one, other) => one.sentMs - other.sentMs)) {
     const last = runs.at(-1)
+    const waitedMs = failedMs - sentMs
     if (last?.reason === reason && sentMs - last.toMs < 1_000)
-      Object.assign(last, { toMs: sentMs, count: last.count + 1 })
-    else runs.push({ fromMs: sentMs, toMs: sentMs, count: 1, reason })
+      Object.assign(last, {
+        toMs: sentMs,
+        count: last.count + 1,
+        waitedMs: Math.max(waitedMs, last.waitedMs),
+      })
+    else runs.push({ fromMs: sentMs, toMs: sentMs, count: 1, reason, waitedMs })
   }
   return runs
 }
 
 export const timeOf = (ms: number): string => new Date(ms).toISOString().slice(11, 21)
 
-export const describeRun = ({ fromMs, toMs, count, reason }: FailedRun): string =>
-  `${timeOf(fromMs)} to ${timeOf(toMs)}: ${count} × ${reason}`
+export const describeRun = ({ fromMs, toMs, count, reason, waitedMs }: FailedRun): string =>
+  `${timeOf(fromMs)} to ${timeOf(toMs)}: ${count} × ${reason}, after up to ${waitedMs} ms`
 
 let count = 0
 
@@ -112,7 +120,7 @@ export async function startWriter(
     const first = await send(201)
     // The first attempt may have created it.
     const reason = first !== undefined && retriesOnce ? await sleep(1_000).then(() => send(201, 409)) : first
-    if (reason !== undefined) return void failures.push({ sentMs, reason })
+    if (reason !== undefined) return void failures.push({ sentMs, failedMs: Date.now(), reason })
     acknowledged.add(name)
     if (Date.now() - sentMs > 1_000) slowAtMs.push(sentMs)
     endGap()
