@@ -142,7 +142,7 @@ export function applicationLines(
       ? [failure(`${stuck.length - maxTitles} more may not return by themselves`)]
       : []),
     ...(returning.length > 0 ? [failure(`These stop, and return by themselves: ${names(returning)}`)] : []),
-    '    Fix: Add --all or --namespace to see the evidence and the fix for each.',
+    '    Fix: Add --all to see the evidence and the fix for each.',
   ]
   const lines = showsAll || listed.length <= maxDetailed ? listed.flatMap(detailed) : summarized
   lines.push(

@@ -344,7 +344,47 @@ with zipfile.ZipFile('bundle.zip', 'w', zipfile.${method}) as archive:
   changed.write('Z', changed.indexOf('web-w-c'))
   const { code, lacks } = await inspect(changed, '--assume-complete')
   expect(code).toBe(5)
-  expect(lacks).toContain('all.json is damaged')
+  expect(lacks).toMatch(/all.json.* it is damaged/)
+})
+
+test("Sonobuoy's query log tells an empty list from one that was not read", async () => {
+  const namespaces = ['kube-system', 'shop', 'default'].map((name) => ({ metadata: { name } }))
+  const files = {
+    'resources/cluster/core_v1_nodes.json': json(list(nodes, 'Node')),
+    'resources/cluster/core_v1_namespaces.json': json(list(namespaces, 'Namespace')),
+    'resources/ns/kube-system/core_v1_pods.json': json(list(dns, 'Pod')),
+    'resources/ns/shop/core_v1_pods.json': json(list([web], 'Pod')),
+  }
+  const unseenWith = async (error: object | null) => {
+    const log = json([{ queryobj: 'pods', namespace: 'default', time: '3ms', error }])
+    return (await inspect({ ...files, 'meta/query-time.json': log })).report.applications.unseen
+  }
+
+  expect(await unseenWith(null)).not.toContain('pods')
+  expect(await unseenWith({ ErrStatus: { code: 403 } })).toContain('pods')
+})
+
+test('two zstd frames are not taken for the whole dump', async () => {
+  const frames = [all, as('Pod', [pod('shop', 'more', 'w-a')])].map((one) =>
+    zstdCompressSync(json(list(one))),
+  )
+
+  const { code, said } = await inspect(Buffer.concat(frames), '--assume-complete')
+
+  expect(code).not.toBe(0)
+  expect(said).toContain('several zstd frames')
+})
+
+test('an entry that cannot be read does not hide the rest of its archive', async () => {
+  write('inner/a.json', gzipSync('{}'))
+  write('inner/b.json', json(list(all)))
+
+  const { code, lacks } = await inspect(
+    execFileSync('tar', ['-c', 'inner/a.json', 'inner/b.json'], { cwd: cli.cwd }),
+  )
+
+  expect(code).toBe(5)
+  expect(lacks).toMatch(/a.json.* it is an archive/)
 })
 
 test('an archive inside a dump makes it partial, whatever its name', async () => {
@@ -372,6 +412,7 @@ test('a manifest is ignored, and a pod on an unlisted Node is set aside', async 
     kind: 'Deployment',
     metadata: { name: 'sketch' },
     spec: { replicas: 1 },
+    status: {},
   }
   write('dump', json(list([...all, manifest, ...as('Pod', [pod('shop', 'late', 'w-new')])])))
 

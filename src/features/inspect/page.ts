@@ -2,6 +2,7 @@ import { html, type Markup, pageHead } from '../../base/markup.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { Applications } from './applications/outcome.ts'
 import { shownApplications } from './applications/shown.ts'
+import { summaryLines } from './applications/summary.ts'
 import { someOf } from './finding.ts'
 import { picture } from './html/picture.ts'
 import { applicationProblem, findingProblems, firstThings, folded, problemBox } from './html/problems.ts'
@@ -17,13 +18,14 @@ export function inspectionPage(whole: Inspection): string {
   const { cluster, at, survives, applications } = inspection
   const findings = findingProblems(inspection)
   const atRisk = shownApplications(applications?.atRisk ?? []).map(applicationProblem)
+  const counts = atRisk.length > maxApplications.open ? summaryLines(applications?.atRisk ?? []) : []
   const verdicts = Object.entries(survives).map(([kind, verdict]) => verdictBox(kind, verdict, inspection))
   return html`${pageHead(`Inspection of ${cluster}`)}${style}
 <header><h1>Inspection of ${cluster}</h1><p>${summaryOf(inspection)} · ${at.replace('T', ' ').replace('Z', ' UTC')}</p></header>
 <main><h2>What to do first</h2>${firstThings([...findings, ...atRisk])}
 <h2>Summary</h2><div class="verdicts">${verdicts}${applicationsBox(applications)}</div>
 <h2>Zones and nodes</h2><p>Each box shows the effect of losing it. <strong class="no">Red:</strong> something stops and may stay down. <strong class="degraded">Amber:</strong> something degrades, or comes back by itself.</p>${picture(inspection)}
-<h2>Applications</h2><p>${coverageOf(applications)}</p>${folded(
+<h2>Applications</h2><p>${coverageOf(applications)}${counts.map((line) => html`<br>${line}`)}</p>${folded(
     atRisk.map((one, index) => problemBox(one, index < maxApplications.open)),
     maxApplications.shown,
   )}

@@ -3,9 +3,23 @@ import type { Replica } from './replica.ts'
 
 /** How well-known operators arrange their pods and budgets. Pure. */
 
-/** Rook runs a Deployment for each monitor and OSD, and each kind needs most of its members. */
-export const cephDaemonsOf = ({ labels: { app = '' } }: Replica): Replica['owner'] | undefined =>
-  ['rook-ceph-mon', 'rook-ceph-osd'].includes(app) ? { kind: 'CephCluster', name: app } : undefined
+/**
+ * Pods that need a majority among them, although they have several owners. Rook runs a Deployment for each monitor and
+ * OSD, and Strimzi a StrimziPodSet for each pool of controllers.
+ */
+export function quorumGroupOf({ labels }: Replica): Replica['owner'] | undefined {
+  const { app = '', 'strimzi.io/cluster': kafka, 'strimzi.io/controller-role': isController } = labels
+  if (['rook-ceph-mon', 'rook-ceph-osd'].includes(app)) return { kind: 'CephCluster', name: app }
+  return isController === 'true' ? { kind: 'Kafka', name: `${kafka}-controllers` } : undefined
+}
+
+export const isOsd = ({ labels: { app } }: Replica): boolean => app === 'rook-ceph-osd'
+
+export const isCloudNativePg = ({ labels, owner }: Replica): boolean =>
+  labels['app.kubernetes.io/name'] === 'cloudnative-pg' && owner.kind === 'Deployment'
+
+export const isCloudNativePgPrimary = ({ labels }: Replica): boolean =>
+  (labels['cnpg.io/instanceRole'] ?? labels['role']) === 'primary'
 
 /** Rook runs one of these Deployments on each node. */
 export const isCephNodeAgent = ({ labels: { app = '' } }: Replica): boolean =>
@@ -13,4 +27,4 @@ export const isCephNodeAgent = ({ labels: { app = '' } }: Replica): boolean =>
 
 /** Its operator uses it to hold up a drain until data has moved. It says nothing about how many pods are needed. */
 export const guardsData = (selector: LabelSelector | undefined): boolean =>
-  /"(longhorn\.io\/|cnpg\.io\/|rook-ceph-(mon|osd)")/.test(JSON.stringify(selector ?? {}))
+  /"(longhorn\.io\/|cnpg\.io\/|strimzi\.io\/|rook-ceph-(mon|osd)")/.test(JSON.stringify(selector ?? {}))

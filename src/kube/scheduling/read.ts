@@ -224,6 +224,14 @@ function volumeOf({ metadata, spec, status }: PersistentVolume) {
       ),
       driver: spec.csi?.driver ?? diskTypes.find((type) => type in spec),
       nfsServer: spec.nfs?.server ?? spec.csi?.volumeAttributes?.['server'],
+      /** Rook uses its namespace as the ID. */
+      cephCluster: spec.csi?.driver.endsWith('.csi.ceph.com')
+        ? spec.csi.volumeAttributes?.['clusterID']
+        : undefined,
+      longhornShare:
+        spec.csi?.driver === 'driver.longhorn.io' && modes.includes('ReadWriteMany')
+          ? spec.csi.volumeHandle
+          : undefined,
       isShared: modes.some((mode) => mode.endsWith('Many')),
       isForOnePod: modes.includes('ReadWriteOncePod'),
       isHostPath: !!spec.hostPath,
@@ -235,10 +243,16 @@ const addressesOf = ({ status }: Service | IIngress): string[] =>
   status?.loadBalancer?.ingress?.flatMap(({ ip, hostname }) => ip ?? hostname ?? []) ?? []
 
 function serviceOf(service: Service) {
-  const { selector, type = 'ClusterIP', externalIPs } = service.spec ?? {}
+  const { selector, type = 'ClusterIP', clusterIP, externalIPs } = service.spec ?? {}
   if (!selector || Object.keys(selector).length === 0) return []
   return [
-    { ...identify(service), selector, type, addresses: [...addressesOf(service), ...(externalIPs ?? [])] },
+    {
+      ...identify(service),
+      selector,
+      type,
+      clusterIP,
+      addresses: [...addressesOf(service), ...(externalIPs ?? [])],
+    },
   ]
 }
 

@@ -51,7 +51,7 @@ function unmodelledIn(spec: Partial<PodSpec>): string | undefined {
 
 const databaseImage = /(^|\/)(etcd|mariadb|mongo(db)?|mysql|postgres(ql)?|rabbitmq|redis|valkey)([:@]|$)/
 const quorumImage =
-  /(^|\/)([\w-]*(etcd|zookeeper|galera|mongo(db)?|rabbitmq)|percona-xtradb-cluster|mongodb-\w+-server)([:@]|$)/
+  /(^|\/)([\w-]*(etcd|zookeeper|galera|mongo(db)?|rabbitmq)|percona-xtradb-cluster|mongodb-(\w+-server|sharded))([:@]|$)/
 const galeraPort = 4567
 
 function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {

@@ -1,5 +1,5 @@
 import { smokeTestLabel } from '../smoke-test/objects.ts'
-import { cephDaemonsOf, isCephNodeAgent } from './operators.ts'
+import { isCephNodeAgent, isOsd, quorumGroupOf } from './operators.ts'
 import { type Controller, workloadKey } from './read.ts'
 import { cached, type Replica } from './replica.ts'
 import { indexBy, type Snapshot } from './snapshot.ts'
@@ -26,9 +26,22 @@ export const isDns = ({ namespace, pods }: Workload): boolean =>
   namespace === 'kube-system' && pods.some(({ labels }) => labels['k8s-app'] === 'kube-dns')
 
 /** The ready replicas without which it does not work: one, or a majority. */
-export function quorumOf({ kind, controller, pods }: Workload): number {
-  const hasQuorum = kind === 'CephCluster' || (kind !== 'Deployment' && pods[0]?.rules.hasQuorum)
-  return hasQuorum ? Math.floor((controller?.replicas ?? pods.length) / 2) + 1 : 1
+export function quorumOf({ kind, name, controller, pods }: Workload): number {
+  const [pod] = pods
+  // MongoDB's routers have the image of its members.
+  const hasQuorum =
+    pod && (quorumGroupOf(pod) ?? (kind !== 'Deployment' && pod.rules.hasQuorum && !name.endsWith('mongos')))
+  return hasQuorum ? Math.floor(Math.max(controller?.replicas ?? 0, pods.length) / 2) + 1 : 1
+}
+
+/** An arbiter votes with the StatefulSet that it is named after. */
+function ownerOf(pod: Replica, { controllers, controllerOf }: Snapshot): Replica['owner'] {
+  const { namespace, owner, rules } = pod
+  if (rules.hasQuorum && owner.name.endsWith('-arbiter')) {
+    const members = { ...owner, name: owner.name.slice(0, -'-arbiter'.length) }
+    if (controllers.has(workloadKey(namespace, members))) return members
+  }
+  return quorumGroupOf(pod) ?? controllerOf(pod)?.owner ?? owner
 }
 
 /** Groups pods by controller. Leaves out Jobs, node agents, and the only backend of a webhook or API. Pure. */
@@ -54,16 +67,17 @@ export function workloadsOf(
       }),
     )
   }
-  const of = (pod: Replica) =>
-    named(pod.namespace, cephDaemonsOf(pod) ?? snapshot.controllerOf(pod)?.owner ?? pod.owner)
+  const of = (pod: Replica) => named(pod.namespace, ownerOf(pod, snapshot))
   const select: Select = (namespace, selector) => [...new Set(snapshot.select(namespace, selector).map(of))]
   const serves = ({ isReady, node }: Replica) => isReady && !snapshot.nodeByName.get(node)?.isUnreachable
   for (const pod of snapshot.pods) {
     // A pod that is shutting down normally may be the last one of a deleted workload.
     if (pod.isTerminating && snapshot.nodeByName.get(pod.node)?.isReady) continue
     const { pods, ready } = of(pod)
-    pods.push(pod)
-    if (serves(pod)) ready.push(pod)
+    // Ceph keeps each copy on another host, so the OSDs of one host count once.
+    const isCounted = (some: Replica[]) => isOsd(pod) && some.some(({ node }) => node === pod.node)
+    if (!isCounted(pods)) pods.push(pod)
+    if (serves(pod) && !isCounted(ready)) ready.push(pod)
   }
   const lacksPods = (one: Controller | undefined) =>
     !!one?.replicas &&

@@ -3,68 +3,27 @@ import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { coloursFor } from '../../../src/cli/colours.ts'
 import { applicationLines, inspectionExitCode, inspectionText } from '../../../src/cli/show-inspection.ts'
-import { gatherWithApplications } from '../../../src/features/inspect/applications/read.ts'
 import { inspectionPage } from '../../../src/features/inspect/page.ts'
 import { nodeFacts } from '../../../src/features/inspect/read-nodes.ts'
-import { inspectionOf } from '../../../src/features/inspect/report.ts'
-import { KubeApiError } from '../../../src/kube/api/api.ts'
 import { requestsOf } from '../../../src/kube/scheduling/resources.ts'
 import { testCli } from '../../cli/support.ts'
+import {
+  base,
+  claim,
+  cpu,
+  host,
+  image,
+  inspect,
+  node,
+  type Objects,
+  object,
+  outagesOf,
+  pods,
+  volume,
+  web,
+  zone,
+} from './managed-cluster.ts'
 
-/* A managed cluster. A node's zone is the first letter of its name. */
-
-const [zone, host] = ['topology.kubernetes.io/zone', 'kubernetes.io/hostname']
-const version = 'v1.37.3-eks-0'
-const ready = (status = 'True') => [{ type: 'Ready', status }]
-const cpu = (amount: string) => ({ containers: [{ name: 'main', resources: { requests: { cpu: amount } } }] })
-const object = (kind: string, name: string, spec = {}, metadata = {}, status = {}) => ({
-  kind,
-  metadata: { name, namespace: 'shop', ...metadata },
-  spec,
-  status,
-})
-const node = (name: string, status = 'True') =>
-  object(
-    'Node',
-    name,
-    {},
-    { namespace: undefined, labels: { [zone]: name[0] } },
-    {
-      conditions: ready(status),
-      allocatable: { cpu: '4' },
-      nodeInfo: { kubeletVersion: version },
-      addresses: name === 'a1' ? [{ type: 'InternalIP', address: '192.0.2.1' }] : [],
-    },
-  )
-const pods = (name: string, on: string, spec = {}, kind = 'ReplicaSet', metadata = {}) =>
-  on.split(' ').map((nodeName, index) =>
-    object(
-      'Pod',
-      kind ? `${name}-${index}` : name,
-      { nodeName, ...cpu('0'), ...spec },
-      {
-        labels: { app: name, 'pod-template-hash': 'x' },
-        ownerReferences: kind ? [{ kind, name: kind === 'ReplicaSet' ? `${name}-x` : name }] : [],
-        ...metadata,
-      },
-      { conditions: ready() },
-    ),
-  )
-const web = (spec = {}, kind?: string) => pods('web', 'a1', spec, kind)
-const base = [
-  ...['a1', 'a2', 'b1'].map((name) => node(name)),
-  ...pods('coredns', 'a2 b1', {}, 'ReplicaSet', {
-    namespace: 'kube-system',
-    labels: { 'k8s-app': 'kube-dns' },
-  }),
-]
-const claim = { volumes: [{ persistentVolumeClaim: { claimName: 'data' } }] }
-const volume = (spec: object) =>
-  object('PersistentVolume', 'data', {
-    claimRef: { namespace: 'shop', name: 'data' },
-    accessModes: ['ReadWriteOnce'],
-    ...spec,
-  })
 const only = (key: string, value: string) => ({
   nodeAffinity: {
     required: { nodeSelectorTerms: [{ matchExpressions: [{ key, operator: 'In', values: [value] }] }] },
@@ -97,32 +56,10 @@ const withUnready = (ordinal: number, on: string) =>
   pods('web', on, {}, 'StatefulSet').map((pod, index) => (index === ordinal ? { ...pod, status: {} } : pod))
 const accepting = (value: string) => ({ annotations: { 'holdfast.dev/accept-outage': value } })
 
-const image = (name: string) => ({ containers: [{ name: 'main', image: name }] })
 const driverOn = (names: string) =>
   ['a1', 'a2', 'b1'].map((name) =>
     object('CSINode', name, { drivers: names.includes(name) ? [{ name: 'disk' }] : [] }),
   )
-
-type Objects = (ReturnType<typeof object> | ReturnType<typeof object>[])[]
-
-async function inspect(objects: Objects, forbidden = /^$/, cluster = base) {
-  const source = {
-    version,
-    pems: {},
-    async each(path: string, onObject) {
-      if (forbidden.test(path)) throw new KubeApiError(403, 'Forbidden', 'forbidden')
-      for (const one of [...cluster, ...objects.flat()])
-        if (new RegExp(`/${one.kind}e?s(\\?|$)`, 'i').test(path)) onObject(one)
-    },
-    tryGet: async () => undefined,
-    metrics: async () => [],
-  }
-  const facts = await gatherWithApplications(source as never, { exec: false, withApplications: true })
-  return inspectionOf(facts, { cluster: 'shop', nowMs: 0, assumed: [], withZones: true })
-}
-
-const outagesOf = async (objects: Objects) =>
-  (await inspect(objects)).applications.atRisk.find(({ name }) => name === 'shop/web')?.outages ?? []
 
 test.each<[string, string, string, Objects]>([
   ['one replica', 'yes', 'yes', [web()]],
@@ -564,4 +501,5 @@ test('the report for many applications fits on a screen, and --all shows each', 
   expect(text(false).split('\n').length).toBeLessThan(30)
   expect(text(false)).toMatch(/fencing: 16 .* themselves: 60\n.*node: a1 .*zone: a /)
   expect(text(true).match(/^✗ shop/gm)).toHaveLength(76)
+  expect(inspectionPage(report)).toMatch(/fencing: 16 .* themselves: 60<br>worst node: a1 /)
 })

@@ -1,5 +1,6 @@
 import { InvalidInputError } from '../../../base/errors.ts'
-import { guardsData } from '../../../kube/scheduling/operators.ts'
+import { dependenciesIn, stopsWith } from '../../../kube/scheduling/dependencies.ts'
+import { guardsData, isOsd } from '../../../kube/scheduling/operators.ts'
 import { type ApplicationFacts, zoneLabel } from '../../../kube/scheduling/read.ts'
 import { cached, type Replica } from '../../../kube/scheduling/replica.ts'
 import { indexBy, type Snapshot, snapshotOf } from '../../../kube/scheduling/snapshot.ts'
@@ -9,7 +10,15 @@ import type { Facts } from '../facts.ts'
 import { type Finding, someOf } from '../finding.ts'
 import type { Layout } from '../layout.ts'
 import type { Application, Applications, Outage } from './outcome.ts'
-import { builtIn, nfsServerLost, noWorkerLeft, type Recovery, recoveryFrom, severityOf } from './recovery.ts'
+import {
+  builtIn,
+  dependencyLost,
+  nfsServerLost,
+  noWorkerLeft,
+  type Recovery,
+  recoveryFrom,
+  severityOf,
+} from './recovery.ts'
 import { remedyFor, remedyWhileDown } from './remedy.ts'
 
 interface Simulated {
@@ -110,16 +119,20 @@ function majorityNote(
   { nodeByName }: Snapshot,
   { zones }: Simulated,
 ): string[] {
-  if (kind !== 'StatefulSet' || ready.length < 3) return []
+  const isStateless = kind !== 'StatefulSet' && [...builtIn, 'DaemonSet'].includes(kind)
+  if (isStateless || ready.length < 3) return []
   const zoneOf = ({ node }: Replica) => zones.length > 0 && nodeByName.get(node)?.labels[zoneLabel]
   const places = [
     ...Map.groupBy(ready, ({ node }) => node),
     ...Map.groupBy(ready.filter(zoneOf), (pod) => `zone ${zoneOf(pod)}`),
   ]
-  const [where, pods] = places.find(([, some]) => 2 * some.length >= ready.length) ?? []
+  const [least, members, condition] = ready.some(isOsd)
+    ? [2, 'hosts', 'unless its pools span zones']
+    : [ready.length / 2, 'members', 'if it needs a majority']
+  const [where, pods] = places.find(([, some]) => some.length >= least) ?? []
   return pods
     ? [
-        `${namespace}/${name} loses ${pods.length} of ${ready.length} members with ${where}, and stops if it needs a majority`,
+        `${namespace}/${name} loses ${pods.length} of ${ready.length} ${members} with ${where}, and stops ${condition}`,
       ]
     : []
 }
@@ -154,9 +167,15 @@ function outagesOf(
     [...pod.rules.nfsServers, ...snapshot.volumesOf(pod).flatMap(({ nfsServer }) => nfsServer ?? [])].flatMap(
       (server) => layout.ownerOf(server) ?? [],
     )
+  const dependenciesOf = dependenciesIn(snapshot)
   const byNode = indexBy(
     workloads.filter((one) => !isDown(one)),
-    ({ ready }) => ready.flatMap((pod) => [pod.node, ...serversOf(pod)]),
+    ({ ready }) =>
+      ready.flatMap((pod) => [
+        pod.node,
+        ...serversOf(pod),
+        ...dependenciesOf(pod).flatMap(({ nodes }) => nodes),
+      ]),
   )
   const losses = [
     ...facts.nodes.map(({ name }) => ['node', name, [name]] as const),
@@ -168,8 +187,13 @@ function outagesOf(
   const outages = new Map<Workload, Predicted[]>()
   for (const [kind, name, nodes] of losses) {
     const lost = new Set<string>(nodes)
-    const losesServer = (pod: Replica) => serversOf(pod).some((node) => lost.has(node))
-    const isLost = (pod: Replica) => lost.has(pod.node) || losesServer(pod)
+    /** The outlook of a pod that would not work on any node. */
+    function whyStuck(pod: Replica): Recovery | undefined {
+      if (serversOf(pod).some((node) => lost.has(node))) return nfsServerLost
+      const stopped = dependenciesOf(pod).find((one) => stopsWith(one, lost))
+      return stopped && dependencyLost(stopped.title)
+    }
+    const isLost = (pod: Replica) => lost.has(pod.node) || !!whyStuck(pod)
     const failures = findings.filter((one) => one.severity === 'failure' && one[`${kind}s`].includes(name))
     const recover = recoveryFrom(
       { snapshot, kind, lost, isFenced: false },
@@ -186,13 +210,23 @@ function outagesOf(
       )
       if (missing <= 0) continue
       const accepted = accepts(workload, kind, snapshot)
-      const [count, movable] = [Math.min(missing, pods.length), pods.filter((pod) => !losesServer(pod))]
+      const count = Math.min(missing, pods.length)
+      const movable = pods.filter((pod) => !whyStuck(pod))
+      // A pod that also loses its own node may do worse than what it depends on.
+      const own = pods.filter(({ node }) => lost.has(node))
+      const outlooks =
+        movable.length >= count
+          ? [recover(movable, count)]
+          : [
+              ...pods.flatMap((pod) => whyStuck(pod) ?? []),
+              ...(own.length === pods.length ? [recover(own, count)] : []),
+            ]
       cached(outages, workload, (): Predicted[] => []).push({
         loss: kind,
         name,
         remaining,
         ...(remaining > 0 && remaining < quorumOf(workload) && { losesQuorum: true }),
-        ...(movable.length < count ? nfsServerLost : recover(movable, count)),
+        ...outlooks.reduce((worst, one) => (severityOf(one) > severityOf(worst) ? one : worst)),
         accepted,
       })
     }

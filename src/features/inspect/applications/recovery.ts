@@ -19,7 +19,7 @@ import type { ComesBack, Outage } from './outcome.ts'
 
 export interface Recovery extends Pick<Outage, 'comesBack' | 'seconds' | 'outlook'> {
   /** Selects the remedy. */
-  cause?: Placement | 'pinned' | 'toleration' | 'cluster' | 'limit' | 'nfs'
+  cause?: Placement | 'pinned' | 'toleration' | 'cluster' | 'limit' | 'nfs' | 'dependency'
 }
 
 const bestFirst: ComesBack[] = ['yes', 'probably', 'unknown', 'after-fencing', 'no']
@@ -41,6 +41,11 @@ export const nfsServerLost: Recovery = {
   outlook: 'stays down: its NFS server stops too',
   cause: 'nfs',
 }
+
+export const dependencyLost = (title: string): Recovery => ({
+  ...unknown(`${title} stops too`),
+  cause: 'dependency',
+})
 
 export const builtIn = ['Deployment', 'ReplicaSet', 'ReplicationController', 'StatefulSet']
 

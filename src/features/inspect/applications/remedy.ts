@@ -66,8 +66,8 @@ function manualFix(
   if (claim) return `Copy its data to a new PVC, because ${claim} is deleted once its pods stop`
   if (outlook === noWorkerLeft.outlook) return 'Add a worker elsewhere'
   if (cause === 'nfs') return 'Move its data to storage that does not depend on one node'
-  if (quorumOf(workload) > 1)
-    return 'Run an odd number of members, and spread them so that no node or zone has half of them'
+  if (cause === 'dependency') return 'Let what it depends on survive that loss'
+  if (quorumOf(workload) > 1) return 'Spread at least three members so that no node or zone has half of them'
   if (kind === 'Pod') return 'Run it as a Deployment with two replicas'
   if (kind === 'DaemonSet') return 'Let it run on more nodes and zones'
   if (namespace === 'openshift-ingress') return 'Set `replicas` and `nodePlacement` in its IngressController'

@@ -29,12 +29,19 @@ async function peek(chunks: Chunks): Promise<{ head: Buffer; all: Chunks }> {
   return { head, all: all() }
 }
 
-const magicNumbers = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a58', zip: '504b0304', bzip2: '425a68' }
+const magicNumbers = {
+  gzip: /^1f8b/,
+  // pzstd begins with a skippable frame.
+  zstd: /^(28b52ffd|5.2a4d18)/,
+  xz: /^fd377a58/,
+  zip: /^504b0304/,
+  bzip2: /^425a68/,
+}
 
 /** The format of an archive or a compressed file, by its first bytes. Pure. */
 export function archiveFormat(head: Buffer): string | undefined {
   if (head.toString('latin1', 257, headBytes) === 'ustar') return 'tar'
-  return Object.entries(magicNumbers).find(([, magic]) => head.toString('hex', 0, 4).startsWith(magic))?.[0]
+  return Object.entries(magicNumbers).find(([, magic]) => magic.test(head.toString('hex', 0, 4)))?.[0]
 }
 
 function checkSize(unpackedBytes: number, file: string): void {
@@ -55,10 +62,24 @@ async function* limited(chunks: Chunks, file: string): Chunks {
   }
 }
 
+/** Node's decoder may end after any frame, without an error. */
+async function* fromZstd(chunks: Chunks): Chunks {
+  const decoder = createZstdDecompress()
+  let packedBytes = 0
+  async function* counted(): Chunks {
+    for await (const chunk of chunks) {
+      packedBytes += chunk.length
+      yield chunk
+    }
+  }
+  yield* pipeline(counted(), decoder, () => {})
+  if (decoder.bytesWritten < packedBytes) throw new Error('it has several zstd frames. Unpack it first')
+}
+
 async function decompressed(chunks: Chunks, format: string | undefined, file: string): Promise<Chunks> {
   // The reader gets any error from the last stream.
   if (format === 'gzip') return pipeline(chunks, createGunzip(), () => {})
-  if (format === 'zstd') return pipeline(chunks, createZstdDecompress(), () => {})
+  if (format === 'zstd') return fromZstd(chunks)
   if (format === 'xz') {
     const { XzReadableStream } = (await import('xz-decompress')).default
     return new XzReadableStream(Readable.toWeb(Readable.from(chunks)))
@@ -80,7 +101,7 @@ async function* entryChunks(zip: ZipFile, entry: Entry): Chunks {
     checksum = crc32(chunk, checksum)
     yield chunk
   }
-  if (checksum !== entry.crc32) throw new Error(`${entry.fileName} is damaged`)
+  if (checksum !== entry.crc32) throw new Error('it is damaged')
 }
 
 async function* filesInZip(file: string): AsyncIterable<ArchivedFile> {
@@ -91,12 +112,14 @@ async function* filesInZip(file: string): AsyncIterable<ArchivedFile> {
       [],
       'Save it to a file, and pass that to --from.',
     )
-  const zip = await (await import('yauzl')).default.openPromise(file)
+  // Decoding would refuse a name with `..`, which is harmless here.
+  const zip = await (await import('yauzl')).default.openPromise(file, { decodeStrings: false })
   let bytes = 0
   for await (const entry of zip.eachEntry()) {
     bytes += entry.uncompressedSize
     checkSize(bytes, file)
-    if (!entry.fileName.endsWith('/')) yield { path: entry.fileName, chunks: entryChunks(zip, entry) }
+    const path = entry.fileName.toString().replaceAll('\\', '/')
+    if (!path.endsWith('/')) yield { path, chunks: entryChunks(zip, entry) }
   }
 }
 

@@ -88,7 +88,7 @@ function kindOf({ kind, spec, status, involvedObject }: Record<string, unknown>)
 /** Bundles also contain the files that were applied, and a workload without pods would seem to be down. */
 const isManifest = ({ apiVersion, metadata, status }: Record<string, unknown>): boolean =>
   apiVersion === 'apps/v1' &&
-  !status &&
+  Object.keys(fieldsOf(status)).length === 0 &&
   !fieldsOf(metadata)['uid'] &&
   !fieldsOf(metadata)['creationTimestamp']
 

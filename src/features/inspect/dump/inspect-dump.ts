@@ -58,25 +58,28 @@ async function readDump(path: string): Promise<Dump> {
     const reason = isErrno(error, 'ENOENT') ? 'does not exist' : `cannot be read: ${messageOf(error)}`
     throw new InvalidInputError(`${path} ${reason}`, [], 'Specify a file or directory with --from.')
   })
-  async function read(at: string, isDirectory: boolean): Promise<void> {
-    const name = relative(path, at) || basename(path)
-    try {
-      if (!isDirectory && at !== path) return await readFile(dump, createReadStream(at), name, false)
-      if (!isDirectory) {
-        for await (const one of filesIn(at))
-          if (!one.path || isWanted(one.path)) await readFile(dump, one.chunks, one.path ?? name, !one.path)
-        return
-      }
-      // Symbolic links are not followed, because they may lead out of the dump.
-      for (const entry of await readdir(at, { withFileTypes: true }))
-        if (entry.isDirectory() || (entry.isFile() && isWanted(entry.name)))
-          await read(join(at, entry.name), entry.isDirectory())
-    } catch (error) {
+  /** What cannot be read makes the dump partial, and the rest is still read. */
+  const attempt = (name: string, reading: Promise<void>): Promise<void> =>
+    reading.catch((error: unknown) => {
       if (error instanceof InvalidInputError) throw error
       dump.damage.set(name, messageOf(error))
+    })
+  async function readDirectory(at: string): Promise<void> {
+    // Symbolic links are not followed, because they may lead out of the dump.
+    for (const entry of await readdir(at, { withFileTypes: true })) {
+      const inner = join(at, entry.name)
+      const name = relative(path, inner)
+      if (entry.isDirectory()) await attempt(name, readDirectory(inner))
+      else if (entry.isFile() && isWanted(name))
+        await attempt(name, readFile(dump, createReadStream(inner), name, false))
     }
   }
-  await read(path, found.isDirectory())
+  async function readArchive(): Promise<void> {
+    for await (const { path: name, chunks } of filesIn(path))
+      if (!name) await readFile(dump, chunks, basename(path), true)
+      else if (isWanted(name)) await attempt(name, readFile(dump, chunks, name, false))
+  }
+  await attempt(basename(path), found.isDirectory() ? readDirectory(path) : readArchive())
   if (dump.resources.get('nodes')?.objects.size) return { ...dump, atMs: dump.atMs || found.mtimeMs }
   const [damage] = dump.damage
   throw new InvalidInputError(

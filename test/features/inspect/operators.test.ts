@@ -1,0 +1,103 @@
+import { expect, test } from 'vitest'
+import { claim, image, inspect, node, type Objects, object, pods, volume } from './managed-cluster.ts'
+
+const shared = (spec: object) => volume({ accessModes: ['ReadWriteMany'], ...spec })
+const labelled = (name: string, on: string, labels: object, kind?: string) =>
+  pods(name, on, {}, kind, { labels: { 'pod-template-hash': 'x', ...labels } })
+/** Rook runs a Deployment for each. */
+const ceph = (daemon: string, on: string) =>
+  on.split(' ').flatMap((one, index) => labelled(`${daemon}-${index}`, one, { app: `rook-ceph-${daemon}` }))
+
+/** The nodes whose loss stops it, with the outlook for each. */
+async function stoppedBy(name: string, objects: Objects) {
+  const { atRisk } = (await inspect(objects)).applications
+  const outages = atRisk.find((one) => one.name === `shop/${name}`)?.outages ?? []
+  return outages.filter(({ loss }) => loss === 'node').map((one) => `${one.name}: ${one.outlook}`)
+}
+
+const nfsServer = [
+  ...pods('files', 'a1'),
+  object('Service', 'files', { selector: { app: 'files' }, clusterIP: '10.96.0.5' }),
+]
+const cephVolume = shared({
+  csi: { driver: 'shop.cephfs.csi.ceph.com', volumeAttributes: { clusterID: 'shop' } },
+})
+
+test.each<[string, Objects]>([
+  ['NFS server', [nfsServer, shared({ nfs: { server: '10.96.0.5' } })]],
+  [
+    'NFS server',
+    [
+      nfsServer,
+      shared({ csi: { driver: 'nfs', volumeAttributes: { server: 'files.shop.svc.cluster.local' } } }),
+    ],
+  ],
+  ['Ceph cluster', [ceph('mon', 'a1 a1 b1'), cephVolume]],
+  [
+    'Longhorn share manager',
+    [
+      pods('pv-1', 'a1', {}, 'ShareManager'),
+      shared({ csi: { driver: 'driver.longhorn.io', volumeHandle: 'pv-1' } }),
+    ],
+  ],
+])('replicas on other nodes stop with their %s', async (title, objects) => {
+  expect(await stoppedBy('web', [pods('web', 'a2 b1', claim), ...objects])).toEqual([
+    `a1: whether it comes back is unknown: its ${title} stops too`,
+  ])
+})
+
+test('they do not while most of the monitors remain', async () => {
+  expect(await stoppedBy('web', [pods('web', 'a2 b1', claim), ceph('mon', 'a1 a2 b1'), cephVolume])).toEqual(
+    [],
+  )
+})
+
+test("a pod that cannot move keeps that outlook if its NFS server's pod stops with it", async () => {
+  const objects = [pods('web', 'a1', claim, ''), nfsServer, shared({ nfs: { server: '10.96.0.5' } })]
+
+  expect(await stoppedBy('web', objects)).toEqual([expect.stringContaining('never returns')])
+})
+
+test.each([
+  ['a1', [expect.stringMatching(/^a1: .*CloudNativePG's operator/)]],
+  ['a2', []],
+  ['a1 b1', []],
+])('CloudNativePG with its primary on a1 and its operator on %s', async (on, expected) => {
+  const instances = (role: string, where: string) =>
+    labelled('db', where, { 'cnpg.io/cluster': 'db', 'cnpg.io/instanceRole': role }, 'Cluster')
+  const operator = labelled('operator', on, { 'app.kubernetes.io/name': 'cloudnative-pg' })
+
+  expect(
+    await stoppedBy('db', [instances('primary', 'a1'), instances('replica', 'a2 b1'), operator]),
+  ).toEqual(expected)
+})
+
+test("Strimzi's controllers need a majority across their pools, and its budget does not count", async () => {
+  const labels = { 'strimzi.io/cluster': 'k', 'strimzi.io/controller-role': 'true' }
+  const budget = object('PodDisruptionBudget', 'k', { minAvailable: 3, selector: { matchLabels: labels } })
+  const pools = (on: string) =>
+    on.split(' ').flatMap((one, index) => labelled(`pool-${index}`, one, labels, 'StrimziPodSet'))
+
+  expect(await stoppedBy('k-controllers', [pools('a1 a2 b1'), budget])).toEqual([])
+  expect(await stoppedBy('k-controllers', [pools('a1 a1 b1')])).toEqual([expect.stringMatching(/^a1: /)])
+})
+
+test("MongoDB's arbiter votes, and its routers need no majority", async () => {
+  const mongo = (name: string, on: string) => [
+    object('StatefulSet', name, { replicas: on.split(' ').length }),
+    ...pods(name, on, image('bitnami/mongodb:8.0'), 'StatefulSet'),
+  ]
+
+  expect(await stoppedBy('db', [mongo('db', 'a1 a2')])).toHaveLength(2)
+  expect(await stoppedBy('db', [mongo('db', 'a1 a2'), mongo('db-arbiter', 'b1')])).toEqual([])
+  expect(await stoppedBy('db-mongos', [mongo('db-mongos', 'a1 a1 b1')])).toEqual([])
+})
+
+test('the OSDs of one host count once, and several hosts in a zone get a note', async () => {
+  const more = ['b2', 'c1', 'c2'].map((name) => node(name))
+
+  expect(await stoppedBy('rook-ceph-osd', [ceph('osd', 'a1 a1 a2 b1')])).toEqual([])
+  expect((await inspect([more, ceph('osd', 'a1 a2 b1 b2 c1 c2')])).applications.notes).toEqual([
+    'shop/rook-ceph-osd loses 2 of 6 hosts with zone a, and stops unless its pools span zones',
+  ])
+})
