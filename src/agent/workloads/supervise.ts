@@ -89,6 +89,7 @@ export function superviseWorkloads(
       if (peer === socket) {
         peer = undefined
         report = { waiting: {} }
+        binSize.current = undefined
         signs = { ...signs, isConnected: false, endedMs: [...signs.endedMs.slice(-1), now()] }
         reportChanges()
       }

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import type { WorkloadsContext } from '../../../src/agent/workloads/context.ts'
 import { linkToAgent } from '../../../src/agent/workloads/link.ts'
-import { lineOf, type Orders } from '../../../src/agent/workloads/protocol.ts'
+import { binSize, lineOf, type Orders } from '../../../src/agent/workloads/protocol.ts'
 import { evaluateHealth, type Signs, superviseWorkloads } from '../../../src/agent/workloads/supervise.ts'
 import { testGate } from '../actions/test-gate.ts'
 
@@ -96,6 +96,19 @@ test('the agent knows what unhealthy nodes hold only while the process reports',
 
   expect(workloads.losses()).toEqual({})
   process.destroy()
+})
+
+test("the recycle bin's size is unknown once the process has exited", async () => {
+  const { workloads, socketPath } = agent('size')
+  const size = { volumes: 2, bytes: 20, boundBytes: 50 }
+  workloads.assign({})
+  const process = connect(socketPath)
+
+  process.write(lineOf({ waiting: {}, binSize: size }))
+  await until(() => binSize.current).toEqual(size)
+  process.destroy()
+
+  await until(() => binSize.current).toBeUndefined()
 })
 
 test('a process that hangs is reported and then restarted, and one that exits is reported immediately', async () => {
