@@ -34,16 +34,16 @@ export const recycleBinCheck: ApiCheck = {
     const held = volumes.filter(isInBin)
     const reserved = held.filter((volume) => !isExpiring(volume) && ageMs(volume) > missedAfterMs)
     const shared = sharedVolumes(held.length > 0 ? volumes : [])
+    const whyStaying = (volume: PersistentVolume) =>
+      whyItStays(volume, Date.parse, shared.get(volume.metadata?.name))
     const staying = held.flatMap((volume) => {
-      const user = shared.get(volume.metadata?.name)
-      const why = user ? `${user} may use its storage` : whyItStays(volume, Date.parse)
+      const why = whyStaying(volume)
       return why ? `${claimNameOf(volume)} (${why})` : []
     })
     const optedOut = volumes.filter(({ metadata }) => metadata?.labels?.[recycleBinKey] === 'false')
     const overdue = held.filter(
       (volume) =>
-        !whyItStays(volume, Date.parse) &&
-        Date.now() - (deadlineOf(volume, Date.parse) ?? Number.NaN) > missedAfterMs,
+        !whyStaying(volume) && Date.now() - (deadlineOf(volume, Date.parse) ?? Number.NaN) > missedAfterMs,
     )
     const empty = '`holdfast recycle-bin empty`'
     const findings = [

@@ -39,7 +39,8 @@ export function isCopy(volume: BinVolume, parseTime: ParseTime): boolean {
 }
 
 /** Why a marked volume never expires by itself. Undefined if it does. */
-export function whyItStays(volume: BinVolume, parseTime: ParseTime): string | undefined {
+export function whyItStays(volume: BinVolume, parseTime: ParseTime, sharedWith?: string): string | undefined {
+  if (sharedWith) return `${sharedWith} may use its storage`
   if (isCopy(volume, parseTime)) return 'it may be a copy of another PV'
   if (!markOf(volume)) return 'someone else has set its label'
   const { metadata, spec } = volume

@@ -1,6 +1,6 @@
 import { messageOf } from '../../base/errors.ts'
 import { retry } from '../../base/until.ts'
-import { isKubeReason, KubeApiError } from '../../kube/api/api.ts'
+import { isKubeReason, isRefusal } from '../../kube/api/api.ts'
 import type { AnyObject, ManagedFields } from './objects.ts'
 import type { Outcome, Step } from './step.ts'
 import { pathIn, type Target } from './target.ts'
@@ -46,7 +46,7 @@ export async function restoreFieldOwners(target: Target, step: Step, outcome: Ou
   try {
     await retry(attempt, { timeoutMs: 10_000, everyMs: 50 }, (error) => !isKubeReason(error, 'Conflict'))
   } catch (error) {
-    if (!(error instanceof KubeApiError) || ![400, 403, 422].includes(error.status)) throw error
+    if (!isRefusal(error)) throw error
     outcome.warnings.push(
       `its field managers are not restored, so the next server-side apply may conflict: ${messageOf(error)}`,
     )

@@ -3,7 +3,7 @@ import { asStep, type Report, warn } from '../../base/events.ts'
 import { mapLimit } from '../../base/pool.ts'
 import { printable } from '../../base/printable.ts'
 import { blockerIn, isNamespaceUnprepared, isWebhookUnreachable } from '../../kube/api/admission.ts'
-import { isKubeReason, KubeApiError } from '../../kube/api/api.ts'
+import { isKubeReason, isRefusal } from '../../kube/api/api.ts'
 import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { applyRestore } from './apply.ts'
@@ -202,8 +202,7 @@ export const withRefusals = (target: Target, steps: readonly Step[], isApplied: 
       if (isWebhookUnreachable(message)) return warned(step, `it has to wait for a webhook: ${message}`)
       const freed = step.action === 'create' && withoutRefused(step.object, error)
       if (freed) return warned(step, freed.warning)
-      const isRefusal = error instanceof KubeApiError && [400, 403, 422].includes(error.status)
-      return isRefusal ? { ...step, obstacle: message } : step
+      return isRefusal(error) ? { ...step, obstacle: message } : step
     }
   })
 

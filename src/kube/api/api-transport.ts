@@ -163,6 +163,10 @@ export class KubeApiError extends HoldfastError {
 export const isKubeReason = (error: unknown, ...reasons: string[]): boolean =>
   error instanceof KubeApiError && reasons.includes(error.reason)
 
+/** Validation, authorization or admission rejected it, so the same request would fail again. */
+export const isRefusal = (error: unknown): boolean =>
+  error instanceof KubeApiError && [400, 403, 422].includes(error.status)
+
 /** A `catch` handler that rethrows all other errors. */
 export const ignoreKubeReason =
   (...reasons: string[]) =>

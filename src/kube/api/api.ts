@@ -4,7 +4,7 @@ import { fromGoJson, toGoJson } from './go-json.ts'
 import { listReader, parseObject } from './list-reader.ts'
 
 export type { KubeConnection } from './api-transport.ts'
-export { isKubeReason, KubeApiError } from './api-transport.ts'
+export { isKubeReason, isRefusal, KubeApiError } from './api-transport.ts'
 
 /** The fields that every Kubernetes object has. Callers add others with a type argument. */
 export interface KubeObject {

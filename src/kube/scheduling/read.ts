@@ -143,7 +143,6 @@ async function readLists(source: Source) {
   ])
   return {
     quotas: Map.groupBy(quotas, ({ namespace }) => namespace),
-    attachLimits: csiNodes.flatMap(({ node, drivers }) => drivers.map((one) => ({ node, ...one }))),
     csiNodes,
     /** By `workloadKey`, for the workloads that an autoscaler scales. */
     minReplicas: new Map(scaled),

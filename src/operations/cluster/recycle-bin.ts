@@ -65,7 +65,7 @@ async function readBin(api: KubeApi, { namespace, volume: name }: BinSelection =
   return found.map((volume) => {
     const { metadata, spec } = volume
     const user = shared.get(metadata?.name)
-    const staysBecause = user ? `${user} may use its storage` : whyItStays(volume, Date.parse)
+    const staysBecause = whyItStays(volume, Date.parse, user)
     const deadlineMs = staysBecause ? undefined : deadlineOf(volume, Date.parse, crowded.has(volume))
     const summary = {
       name: metadata?.name ?? '',

@@ -5,7 +5,7 @@ import { writeChart } from '../../operations/charts/support.ts'
 import { helmBinary } from '../charts/support.ts'
 import { startControlPlane } from './support.ts'
 
-/** Two releases of one chart, of which only `lost` is uninstalled and restored. Each case builds on the one before. */
+/** Two releases of one chart. `lost` is uninstalled and restored, and `kept` is not. Each case builds on the one before. */
 let live: Awaited<ReturnType<typeof startControlPlane>>
 let chart: string
 let snapshot: string

@@ -248,7 +248,7 @@ const quotaUsageOf = ({ rules: { requests, limits } }: Replica): Resources => ({
 
 /** Names a quota or attach limit that has no room for all lost pods, and so may block a replacement. Pure. */
 function limitsFor({ snapshot, lost }: Loss): (pod: Replica) => string | undefined {
-  const { nodeByName, quotas, attachLimits, volumesOf, volumesOn } = snapshot
+  const { nodeByName, quotas, csiNodes, volumesOf, volumesOn } = snapshot
   const displaced = [...lost].flatMap((name) => nodeByName.get(name)?.pods ?? [])
   const demands = new Map<string, Resources>()
   const fullDrivers = new Map<string, boolean>()
@@ -262,8 +262,10 @@ function limitsFor({ snapshot, lost }: Loss): (pod: Replica) => string | undefin
     cached(fullDrivers, driver, () => {
       const countOn = (node: string) => volumesOn(node).filter((one) => one.driver === driver).length
       const moving = [...lost].reduce((sum, node) => sum + countOn(node), 0)
-      return attachLimits.some(
-        (one) => one.driver === driver && !lost.has(one.node) && countOn(one.node) + moving > one.count,
+      return csiNodes.some(
+        ({ node, drivers }) =>
+          !lost.has(node) &&
+          drivers.some((one) => one.driver === driver && countOn(node) + moving > one.count),
       )
     })
 
