@@ -39,7 +39,7 @@ import { resolveCommand } from './resolve-command.ts'
 
 /** All commands under their headings, in the order of the help. They load their code when they run. */
 const commands: Record<string, ((program: CliCommand, cli: Cli) => void)[]> = {
-  'Get started:': [registerDemo, registerUp, registerKubectl, registerExport, registerLoad, registerInspect],
+  'Get started:': [registerDemo, registerInspect, registerHost, registerUp, registerKubectl],
   'Create and change clusters:': [
     registerCreate,
     registerImport,
@@ -70,9 +70,51 @@ const commands: Record<string, ((program: CliCommand, cli: Cli) => void)[]> = {
     registerRestore,
     registerCerts,
   ],
-  'Hosts, fleets and AWS:': [registerHost, registerFleet, registerAws],
-  'Other commands:': [registerAssets, registerCompletion, registerVersion, registerHelp],
+  'Fleets and AWS:': [registerFleet, registerAws],
+  'Other commands:': [
+    registerExport,
+    registerLoad,
+    registerAssets,
+    registerCompletion,
+    registerVersion,
+    registerHelp,
+  ],
 }
+
+const atOnce = 'It acts immediately, without --yes.'
+const onLocal = 'On a local cluster it acts immediately, without --yes. On others it asks first.'
+
+/** The commands that change a cluster without `--yes`, and what their help says about that. */
+export const actingWithoutYes: Record<string, string> = {
+  demo: atOnce,
+  up: atOnce,
+  'load image': atOnce,
+  'component stop': atOnce,
+  'component start': atOnce,
+  'component restart': atOnce,
+  'drill run': onLocal,
+  'drill kill-master': onLocal,
+  'drill stop': atOnce,
+  'backup create': atOnce,
+  'etcd defrag': atOnce,
+  'etcd move-leader': atOnce,
+  'certs renew': atOnce,
+  'certs revoke-kubeconfigs': atOnce,
+  'host sync': atOnce,
+  'host release': 'In a script it acts immediately, without --yes. At a shell prompt it asks first.',
+  'fleet up': atOnce,
+  'fleet apply': atOnce,
+  'fleet drain': atOnce,
+  'fleet undrain': atOnce,
+}
+
+const restoring = ['backup restore', 'recover', 'etcd restore', 'restore']
+const whichRestore = `
+Choose the command by what happened:
+  A namespace or object was deleted or overwritten   holdfast backup restore
+  etcd has lost quorum, or its data is damaged       holdfast recover
+  The cluster runs, but all of it must go back       holdfast etcd restore
+  The whole cluster is lost                          holdfast restore`
 
 /** Older spellings, and the commands that they run. They work forever, but the help does not list them. */
 export const hiddenAliases: Record<string, string> = {
@@ -96,6 +138,8 @@ If you have only one cluster, you can usually omit it.
 
 Examples:
   holdfast demo                            Create a cluster and see how it heals
+  holdfast host diagnose ubuntu@10.0.0.1   Find out why a kubeadm cluster is down
+  holdfast host adopt ubuntu@10.0.0.1      Manage a cluster that you already have
   holdfast up try --masters 3 --workers 2  Create a highly available cluster
   holdfast kubectl get nodes               Use it
   holdfast delete cluster try --yes        Delete it with its data
@@ -130,7 +174,13 @@ export function buildProgram(cli: Cli): Command {
     program.commandsGroup(heading)
     for (const register of registers) register(program, cli)
   }
+  const find = (words: string) => resolveCommand(program, words.split(' ')).command as CliCommand
+  for (const [words, note] of Object.entries(actingWithoutYes)) {
+    const command = find(words)
+    command.summary(command.description()).description(`${command.description()} ${note}`)
+  }
+  for (const words of restoring) find(words).addHelpText('after', whichRestore)
   for (const [alias, words] of Object.entries(hiddenAliases))
-    program.addHiddenAlias(alias.split(' '), resolveCommand(program, words.split(' ')).command as CliCommand)
+    program.addHiddenAlias(alias.split(' '), find(words))
   return program
 }

@@ -1,11 +1,11 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { dirname } from 'node:path'
+import { dirname, join } from 'node:path'
 import type { Command } from 'commander'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { createCli } from '../../src/cli/context.ts'
 import type { Io } from '../../src/cli/io.ts'
 import { durationMs } from '../../src/cli/options.ts'
-import { buildProgram } from '../../src/cli/program.ts'
+import { actingWithoutYes, buildProgram, hiddenAliases } from '../../src/cli/program.ts'
 import { type TestCli, testCli } from './support.ts'
 
 let cli: TestCli
@@ -30,6 +30,33 @@ describe('help', () => {
     expect(help.out.split('\n').filter((line) => line.length > 100)).toEqual([])
     expect(help.out).not.toMatch(/--name\b/)
   })
+
+  test('says so if a command acts without --yes, and the guide lists each', async () => {
+    const changesNoCluster =
+      /^(get|export|assets|edit|import|validate) |\b(list|list-keys|status|apps|validate|verify|diff|kubectl|check|diagnose|adopt|iam-policy)$|^(completion|events|help|inspect|logs|replace|shell|support-bundle|ui|version)$/
+    const guide = readFileSync(join(import.meta.dirname, '../../docs/how-it-works.md'), 'utf8')
+    const unexplained = []
+
+    for (const verb of allVerbs().filter((one) => !(one in hiddenAliases))) {
+      const help = (await run(`${verb} --help`)).out.replace(/\s+/g, ' ')
+      if (verb in actingWithoutYes) {
+        expect(help).toContain('acts immediately, without --yes')
+        expect(guide).toContain(`\`${verb}\``)
+      } else if (!/ --yes |Commands:/.test(help.split('Example')[0]) && !changesNoCluster.test(verb))
+        unexplained.push(verb)
+    }
+
+    expect(unexplained).toEqual([])
+  })
+
+  test.each(['backup restore', 'recover', 'etcd restore', 'restore'])(
+    'of %s tells the four ways to restore apart',
+    async (verb) => {
+      expect((await run(`${verb} --help`)).out).toMatch(
+        /lost quorum.* holdfast recover\n.* holdfast etcd restore\n/,
+      )
+    },
+  )
 
   test('of a group of verbs has the short name that people type', async () => {
     expect((await run('get --help')).out).toContain('instancegroups|ig ')

@@ -117,13 +117,16 @@ function registerKeys(backup: CliCommand, cli: Cli): void {
         key.addedBy ?? 'unknown',
       ])
     })
-  withChangeOptions(
+  const revoke = withChangeOptions(
     backup.subcommand(
       'revoke-key <RECIPIENT>',
       'Stop encrypting backups to a key. Without --yes, show the plan.',
       keyExamples,
     ),
-  ).runOnCluster((name, options: ChangeFlags, recipient) => revokeKey(cli, options, name, recipient))
+  )
+  // They only matter if other changes are pending, and scripts may pass them.
+  for (const option of revoke.options) if (/timeout|cloudonly/.test(option.flags)) option.hideHelp()
+  revoke.runOnCluster((name, options: ChangeFlags, recipient) => revokeKey(cli, options, name, recipient))
 }
 
 async function revokeKey(cli: Cli, options: ChangeFlags, name: string, recipient: string): Promise<void> {

@@ -117,8 +117,8 @@ ${examples}`,
       'renew [NAME]',
       'Renew the masters’ certificates now, instead of when they are about to expire.',
       `
-It acts without --yes. On existing hosts it needs no API, and also replaces the expired
-certificates of kubelets and CAs. Each CA keeps its key.
+On existing hosts it needs no API, and also replaces the expired certificates of kubelets and
+CAs. Each CA keeps its key.
 ${examples}`,
     )
     .option('--dry-run', 'only show the plan')

@@ -66,7 +66,7 @@ export function registerEtcd(program: CliCommand, cli: Cli): void {
       ])
     })
   etcd
-    .subcommand('move-leader <SEAT>', 'Transfer etcd leadership to the master in a seat.')
+    .subcommand('move-leader <MEMBER>', 'Transfer etcd leadership to a member that `etcd status` lists.')
     .addOption(new Option('--etcd <etcd>', 'only this etcd cluster').choices(ETCD_NAMES))
     .runOnCluster(async (name, options: CommonOptions & { etcd?: EtcdName }, seat: string) => {
       const { moveLeader } = await import('../../operations/cluster/etcd.ts')

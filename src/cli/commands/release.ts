@@ -6,8 +6,7 @@ import { formatProblems } from '../format-error.ts'
 import { asText } from '../print.ts'
 
 const examples = `
-This ends management for every operator. It shows a plan, and asks for confirmation if you type it
-at a shell prompt. In a script, it does not ask.
+This ends management for every operator. It shows its plan first.
 
 Examples:
   holdfast host release shop --dry-run

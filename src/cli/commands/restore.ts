@@ -13,7 +13,7 @@ interface RestoreOptions extends CommonOptions, BucketFlags {
 }
 
 const examples = `
-Requires only the backups and the private backup key.
+LOCATION is a directory or an s3:// bucket with the backups. You also need the private backup key.
 
 Examples:
   holdfast restore /mnt/backups --key backup.key          Show what would be created
@@ -29,7 +29,7 @@ export const withBucketOptions = (command: CliCommand): CliCommand =>
 
 export function registerRestore(program: CliCommand, cli: Cli): void {
   withBucketOptions(
-    program.subcommand('restore [FOLDER]', 'Recreate a lost cluster from its backups.', examples),
+    program.subcommand('restore [LOCATION]', 'Recreate a lost cluster from its backups.', examples),
   )
     .withHostKeys()
     .option('--backup <backup>', 'backup to restore (default: the newest)')

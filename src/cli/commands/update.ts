@@ -13,6 +13,10 @@ interface UpdateOptions extends CommonOptions, DrainFlags {
 }
 
 const examples = `
+On existing hosts, it also aborts an unfinished \`host reboot\`, demotes a replaced master that has
+come back, and rejoins hosts that were reinstalled or lost their etcd data. It gives an adopted
+cluster with one master a new endpoint, which cannot be undone. The plan lists each such step.
+
 Examples:
   holdfast update cluster try           Show the plan
   holdfast update cluster try --yes     Apply it`
