@@ -12,6 +12,7 @@ import { lineOf, type Orders, workloadsSocket } from '../src/agent/workloads/pro
 import { workloadsNodeFlags } from '../src/agent/workloads/supervise.ts'
 import { bundleAgent } from '../src/assets/agent-bundle.ts'
 import { until } from '../src/base/until.ts'
+import { recycleBinKey } from '../src/core/plan/recycle-bin.ts'
 import { declarationFromFlags } from '../src/spec/flags.ts'
 import type { Measurement } from './measurement.ts'
 import { serveApi } from './stand-in-api.ts'
@@ -85,9 +86,17 @@ function orders(cloud: string): Orders {
   return { identity: identity as Orders['identity'], cluster, declared: cluster, coordinates: true }
 }
 
-const managedFields = [
-  { fieldsV1: Object.fromEntries(Array.from({ length: 80 }, (_, index) => [`f:field-${index}`, {}])) },
+const managedFields: object[] = [
+  {
+    manager: 'kube-controller-manager',
+    fieldsV1: Object.fromEntries(Array.from({ length: 80 }, (_, index) => [`f:field-${index}`, {}])),
+  },
 ]
+/** Without it, a marked volume would count as changed by someone else, and be left alone. */
+const ownFields = {
+  manager: 'holdfast',
+  fieldsV1: { 'f:metadata': { 'f:labels': { [`f:${recycleBinKey}`]: {} } } },
+}
 
 function boundPair(index: number, node: string | undefined) {
   const stored = () => ({ uid: randomUUID(), resourceVersion: '1', managedFields })
@@ -115,7 +124,11 @@ function volumesApi(pairs: ReturnType<typeof boundPair>[], marked: Set<string>):
     const object = volumes.get(name)
     if (object) {
       const patch = (await json(request)) as typeof object
-      Object.assign(object.metadata, patch.metadata, { resourceVersion: String(1 + marked.add(name).size) })
+      Object.assign(object.metadata, patch.metadata, {
+        annotations: { ...object.metadata.annotations, ...patch.metadata.annotations },
+        resourceVersion: String(1 + marked.add(name).size),
+        managedFields: [...managedFields, ownFields],
+      })
       Object.assign(object.spec, patch.spec)
       for (const watcher of watchers) watcher.write(`${JSON.stringify({ type: 'MODIFIED', object })}\n`)
       response.end(JSON.stringify(object))
