@@ -4,9 +4,9 @@ import { expect, test } from 'vitest'
 import { type Target, targetIn } from '../../e2e/support/client.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
-import { mastersOf } from '../../e2e/support/pool.ts'
-import { guides, textOf } from './blocks.ts'
-import { follow } from './paste.ts'
+import { mastersOf, votersOf } from '../../e2e/support/pool.ts'
+import { blocksOf, guides, textOf } from './blocks.ts'
+import { follow, paste } from './paste.ts'
 
 const bed = hostBed('abcd')
 let target: Target
@@ -59,3 +59,16 @@ test.each(guides.hosts)(
   },
   900_000,
 )
+
+test("the runbook's commands compare the members, and give one a new copy of the data", async () => {
+  const [compare, repair] = blocksOf('runbook').filter(({ heading }) => heading === 'On existing hosts')
+  const hashes = async () => (await paste(compare.commands, terminal())).match(/(?<=:2379, )\d+/g)
+  const voters = await votersOf(bed.host('a'))
+
+  await paste(compare.commands + repair.commands, terminal())
+
+  await bed.run(['validate', 'cluster', 'shop', '--quick', '--wait=3m'])
+  expect([undefined, voters['host-c']]).not.toContain((await votersOf(bed.host('a')))['host-c'])
+  const [first, ...others] = await hashes()
+  expect(others).toEqual([first, first])
+})
