@@ -19,6 +19,8 @@ export interface Peer {
   isNew: boolean
   /** Its route to the API changes, so its connections to masters are tested too. */
   isRouted: boolean
+  /** It was a master before. Its agent may keep the API port closed until it is a voter again. */
+  isRejoining?: boolean
   /** Listening TCP ports. */
   ports: readonly number[]
 }
@@ -46,7 +48,8 @@ export function neededConnections(
       .map((to) => ({ from, to })),
   )
   return pairs.flatMap(({ from, to }) => {
-    const toMaster = to.role === 'master' ? [...(from.role === 'master' ? [client, peer] : []), apiPort] : []
+    const toEtcd = from.role === 'master' ? [client, peer] : []
+    const toMaster = to.role === 'master' ? [...toEtcd, ...(to.isRejoining ? [] : [apiPort])] : []
     return [
       ...toMaster.map((port) => ({ protocol: 'tcp', address: to.address, port }) as const),
       ...(from.role === 'master'

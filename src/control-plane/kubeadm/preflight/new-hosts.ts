@@ -41,6 +41,7 @@ async function examine(
         isNew: names.includes(name),
         // With a VIP or an external load balancer, that address is checked instead.
         isRouted: routed.includes(name) && !spec.balancer?.address,
+        isRejoining: names.includes(name) && !!facts.get(name)?.manifests.includes('kube-apiserver'),
         ports: facts.get(name)?.ports ?? [],
       }
     }),
