@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { recycleBinPolicy } from '../../../src/agent/addons/recycle-bin.ts'
 import { runAddons } from '../../../src/agent/addons/run.ts'
 import { pathOf } from '../../../src/agent/installed/manifest.ts'
+import { binSize } from '../../../src/agent/workloads/protocol.ts'
 import { kubernetesRecipe } from '../../../src/assets/catalog.ts'
 import { componentVersions } from '../../../src/assets/versions.ts'
 import { kubernetes } from '../../../src/base/constants.ts'
@@ -240,6 +241,18 @@ test('a copy, and a volume that an operator has labelled, stay and are listed', 
   await live.api.delete(`${volumes}/restored`)
   spec.recycleBin = {}
   await becomes('db', 'Bound Retain 72h')
+})
+
+test('the metrics count a released volume and its capacity', async () => {
+  await provision('counted')
+  const size = () => binSize.current
+  const { volumes: held, bytes, boundBytes } = size()
+
+  await release('counted')
+
+  await expect.poll(size).toMatchObject({ volumes: held + 1, bytes: bytes + 2 ** 30 })
+  expect(size().boundBytes).toBeLessThanOrEqual(boundBytes)
+  await emptyBin(live.api, { volume: 'counted' })
 })
 
 test('turning it off unmarks volumes in use, and the others expire on schedule', async () => {
