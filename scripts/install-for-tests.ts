@@ -12,6 +12,7 @@ import { missingImages } from './test-images.ts'
 
 const wanted = [
   { tool: 'age', package: 'age', reason: 'opens backups without Holdfast' },
+  { tool: 'zstd', package: 'zstd', reason: 'opens backups without Holdfast' },
   { tool: 'jq', package: 'jq', reason: 'is in the commands that open a backup' },
   { tool: 'iptables', package: 'iptables', reason: 'stands for a host whose rules drop bridged packets' },
   { tool: 'xz', package: 'xz-utils', reason: 'packs a stand-in for Debian’s archive' },

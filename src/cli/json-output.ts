@@ -499,7 +499,7 @@ type Backup = {
   storageVersion?: string // the oldest etcd that can read it
   secretsKeys?: string[] // names of the keys that its Secrets may need
   retention?: { hourly: number; daily: number; weekly: number }
-  encrypted?: { sizeBytes: number; sha256: string; secretsKey?: string } // the stored file
+  encrypted?: { sizeBytes: number; sha256: string; secretsKey?: string; compression?: 'zstd' } // the stored file
   copiedTo?: string // the backup destination, if listing finds a copy there
   damage?: string
   onMaster?: string // only this master has it

@@ -103,7 +103,7 @@ export function backupConformance(name: string, open: () => Promise<OpenedBackup
         backups.push(backup)
       }
       const id = backups[0]?.id
-      await opened.damage(`try/${backups[0]?.uuid}/${id}.json`, '{"version":3}')
+      await opened.damage(`try/${backups[0]?.uuid}/${id}.json`, '{"version":4}')
       const newer: string[] = []
 
       await store.prune('try')

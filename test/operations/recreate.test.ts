@@ -100,7 +100,7 @@ test('without its own state store or a whole snapshot, a backup is not used', as
   await cp(join(files, `${other.id}.state.age`), join(files, `${without.id}.state.age`))
   await expect(open({ backup: without.id })).rejects.toThrow('belongs to another backup')
 
-  await truncate(join(files, `${other.id}.db.age`), 3)
+  await truncate(join(files, `${other.id}.db.zst.age`), 3)
   await expect(open()).rejects.toMatchObject({ code: 'backup-damaged' })
   expect(await readdir(files)).toHaveLength(6)
 })

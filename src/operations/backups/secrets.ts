@@ -2,10 +2,11 @@ import { createReadStream } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { decryptFile, derivedKey } from '../../state/backups/age.ts'
+import { derivedKey } from '../../state/backups/age.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import { backupFolder, diskFullError } from '../../state/backups/folder.ts'
 import { backupPrivateKey } from '../../state/backups/operator-key.ts'
+import { unpackSnapshot } from '../../state/backups/snapshot-file.ts'
 import { recordIn, unsealState } from '../../state/backups/state.ts'
 import type { BackupSource } from '../../state/backups/store.ts'
 import { ensureClusterPki } from '../../state/pki/cluster-pki.ts'
@@ -140,7 +141,7 @@ export async function withPlainSnapshot<T>(
     })
   try {
     await access.source.withSnapshot(backup, (stored) =>
-      decryptFile(key, stored, file).catch((error: unknown) => Promise.reject(failure(error))),
+      unpackSnapshot(key, backup, stored, file).catch((error: unknown) => Promise.reject(failure(error))),
     )
     return await use(file)
   } finally {

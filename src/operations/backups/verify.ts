@@ -4,13 +4,13 @@ import { type Report, warn } from '../../base/events.ts'
 import { sha256OfFile } from '../../base/exec/local.ts'
 import { readDatabaseStatus } from '../../kube/etcd/database.ts'
 import { DNS_NAME } from '../../spec/names.ts'
-import { decryptFile } from '../../state/backups/age.ts'
-import { type Backup, byAge, failIfUnreadable, filesOf } from '../../state/backups/backup.ts'
+import { type Backup, byAge, failIfUnreadable, filesOf, recordOfFile } from '../../state/backups/backup.ts'
 import type { DestinationStore } from '../../state/backups/destination.ts'
 import { diskFullError } from '../../state/backups/folder.ts'
 import { openAsOperator } from '../../state/backups/operator.ts'
 import { backupPrivateKey } from '../../state/backups/operator-key.ts'
 import { datedByName, isFromFuture } from '../../state/backups/retention.ts'
+import { unpackSnapshot } from '../../state/backups/snapshot-file.ts'
 import { unsealState } from '../../state/backups/state.ts'
 import { declarationIn } from '../recovery/lost-cluster.ts'
 import { type BucketFlags, bucketFromFlags } from './bucket-flags.ts'
@@ -51,7 +51,7 @@ export async function verifyNewest(options: VerifyOptions, report: Report): Prom
   await source.withSnapshot(backup, async (stored) => {
     const file = backup.encrypted ? join(scratch, 'snapshot.db') : stored
     try {
-      if (backup.encrypted) await decryptFile(privateKey, stored, file)
+      if (backup.encrypted) await unpackSnapshot(privateKey, backup, stored, file)
       if ((await sha256OfFile(file)) !== backup.sha256) throw new Error('its checksum does not match')
       const { revision } = readDatabaseStatus(file)
       if (revision !== backup.revision) throw new Error(`it has revision ${revision}, not ${backup.revision}`)
@@ -74,7 +74,7 @@ const damaged = (id: string, reason: string): HoldfastError =>
 /** Chooses by file name, so that a corrupt record cannot hide its backup. */
 async function newestBackup(source: DestinationStore, cluster: string, report: Report): Promise<Backup> {
   const files = await source.files(cluster)
-  const records = new Set(files.map((name) => name.replace(/\.(db|state)(\.age)?$/, '.json')))
+  const records = new Set(files.map(recordOfFile))
   const named = [...records].flatMap((name) => {
     const dated = datedByName(cluster, name)
     return dated?.etcd === 'main' ? { ...dated, name, id: basename(name, '.json') } : []

@@ -1,14 +1,12 @@
 import {
   createCipheriv,
   createDecipheriv,
-  createHash,
   createPrivateKey,
   createPublicKey,
   generateKeyPairSync,
   hkdfSync,
 } from 'node:crypto'
 import { createReadStream } from 'node:fs'
-import { type FileHandle, open, rm } from 'node:fs/promises'
 import { buffer } from 'node:stream/consumers'
 import { bech32 } from '@scure/base'
 import type { Decrypter, Encrypter } from 'age-encryption'
@@ -101,15 +99,11 @@ export async function decryptText(
   }
 }
 
-/**
- * Any one of the keys can decrypt the file. Only a small part is in memory at a time.
- * @returns the SHA-256 of what it read and of what it wrote
- */
-export async function encryptToFile(
+/** Any one of the keys can decrypt the result. Each part is valid only until the next. */
+export async function* encrypt(
   publicPems: readonly string[],
   plain: AsyncIterable<Buffer>,
-  to: string,
-): Promise<Record<'plain' | 'encrypted', string>> {
+): AsyncGenerator<Buffer> {
   const encrypter = await encrypterTo(publicPems)
   const fileKeys: Uint8Array[] = []
   // This recipient adds nothing to the header. It only captures the file key.
@@ -122,35 +116,17 @@ export async function encryptToFile(
   const empty = Buffer.from(await encrypter.encrypt(''))
   const { header, nonce } = splitStart(empty)
   const key = payloadKey(fileKeys[0] as Uint8Array, nonce)
-  const [read, written] = [createHash('sha256'), createHash('sha256')]
-  await withNewFile(to, async (encrypted) => {
-    const write = (bytes: Buffer): Promise<void> => {
-      written.update(bytes)
-      return encrypted.writeFile(bytes)
-    }
-    await write(Buffer.concat([header, nonce]))
-    await mapChunks(plain, chunkBytes, write, (chunk, chunkNonce) => {
-      read.update(chunk)
-      return seal(key, chunk, chunkNonce)
-    })
-    await encrypted.sync()
-  })
-  return { plain: read.digest('hex'), encrypted: written.digest('hex') }
+  yield Buffer.concat([header, nonce])
+  yield* mapChunks(plain, chunkBytes, (chunk, chunkNonce) => seal(key, chunk, chunkNonce))
 }
 
-/** @throws if the key is wrong or the file was changed. */
-export async function decryptFile(privatePem: string, from: string, to: string): Promise<void> {
+/** Each part is valid only until the next. @throws if the key is wrong or the file was changed. */
+export async function* decrypt(privatePem: string, file: string): AsyncGenerator<Buffer> {
   const decrypter = await decrypterWith(privatePem)
-  const { header, nonce } = splitStart(await buffer(createReadStream(from, { end: maxHeaderBytes })))
+  const { header, nonce } = splitStart(await buffer(createReadStream(file, { end: maxHeaderBytes })))
   const key = payloadKey(await decrypter.decryptHeader(header), nonce)
-  await withNewFile(to, (plain) =>
-    mapChunks(
-      partsOf(from, header.length + nonce.length),
-      chunkBytes + tagBytes,
-      (bytes) => plain.writeFile(bytes),
-      (chunk, chunkNonce) => unseal(key, chunk, chunkNonce),
-    ),
-  )
+  const payload = partsOf(file, header.length + nonce.length)
+  yield* mapChunks(payload, chunkBytes + tagBytes, (chunk, chunkNonce) => unseal(key, chunk, chunkNonce))
 }
 
 /** Enough for several hundred recipients. */
@@ -164,13 +140,6 @@ function splitStart(start: Buffer): { header: Buffer; nonce: Buffer } {
   return { header: start.subarray(0, end), nonce: start.subarray(end, end + payloadNonceBytes) }
 }
 
-async function withNewFile(path: string, action: (file: FileHandle) => Promise<void>): Promise<void> {
-  // After a crash, the file may be a link to a stored backup.
-  await rm(path, { force: true })
-  const file = await open(path, 'wx', 0o600)
-  await action(file).finally(() => file.close())
-}
-
 /*
  * The part of an age file that follows its header (https://c2sp.org/age, "Payload"). The package age-encryption has
  * its cipher in JavaScript, which takes 17 s per GB. This uses Node's.
@@ -179,7 +148,7 @@ async function withNewFile(path: string, action: (file: FileHandle) => Promise<v
 const payloadNonceBytes = 16
 const chunkBytes = 64 * 1024
 const tagBytes = 16
-const chunksPerWrite = 16
+const chunksPerPart = 16
 const cipher = 'chacha20-poly1305'
 
 const payloadKey = (fileKey: Uint8Array, nonce: Uint8Array): Uint8Array =>
@@ -198,32 +167,31 @@ function unseal(key: Uint8Array, chunk: Buffer, nonce: Buffer): Buffer[] {
 }
 
 /** A chunk's nonce is its number, followed by a byte that marks the last chunk. Empty content has one chunk. */
-async function mapChunks(
+async function* mapChunks(
   parts: AsyncIterable<Buffer>,
   size: number,
-  write: (bytes: Buffer) => Promise<void>,
   map: (chunk: Buffer, nonce: Buffer) => Buffer[],
-): Promise<void> {
+): AsyncGenerator<Buffer> {
   const [chunk, nonce] = [Buffer.alloc(size), Buffer.alloc(12)]
-  const output = Buffer.alloc((chunkBytes + tagBytes) * chunksPerWrite)
+  const output = Buffer.alloc((chunkBytes + tagBytes) * chunksPerPart)
   let [count, chunkLength, outputLength] = [0, 0, 0]
-  async function finishChunk(isLast: boolean): Promise<void> {
+  function* finishChunk(isLast: boolean): Generator<Buffer> {
     nonce.writeUIntBE(count++, 5, 6)
     nonce[11] = Number(isLast)
     for (const part of map(chunk.subarray(0, chunkLength), nonce))
       outputLength += part.copy(output, outputLength)
     chunkLength = 0
-    if (!isLast && count % chunksPerWrite !== 0) return
-    await write(output.subarray(0, outputLength))
+    if (!isLast && count % chunksPerPart !== 0) return
+    yield output.subarray(0, outputLength)
     outputLength = 0
   }
   for await (const part of parts)
     for (let at = 0; at < part.length; ) {
       // Only more data shows that a full chunk is not the last one.
-      if (chunkLength === size) await finishChunk(false)
+      if (chunkLength === size) yield* finishChunk(false)
       const copied = part.copy(chunk, chunkLength, at)
       at += copied
       chunkLength += copied
     }
-  await finishChunk(true)
+  yield* finishChunk(true)
 }

@@ -55,14 +55,23 @@ export interface Encrypted {
   sha256: string
   /** The name of the encryption key that can also decrypt it. */
   secretsKey?: string
+  /** How the snapshot was compressed before it was encrypted. Missing before version 3. */
+  compression?: 'zstd'
 }
 
 export function filesOf({ id, encrypted }: Backup): Record<'snapshot' | 'state' | 'record', string> {
   const ending = encrypted ? '.age' : ''
-  return { snapshot: `${id}.db${ending}`, state: `${id}.state${ending}`, record: `${id}.json` }
+  const snapshot = `${id}.db${encrypted?.compression ? '.zst' : ''}${ending}`
+  return { snapshot, state: `${id}.state${ending}`, record: `${id}.json` }
 }
 
-const version = 2
+/** The path of the record that a snapshot or a state store copy belongs to. Other paths are returned unchanged. */
+export const recordOfFile = (path: string): string =>
+  path.replace(/(?<=(^|\/)(main|events)-\d{8}t\d{6}z)\.(db|db\.zst|state)(\.age)?$/, '.json')
+
+const version = 3
+const versionOf = (encrypted: Encrypted | undefined): number =>
+  encrypted?.compression ? 3 : encrypted ? 2 : 1
 const sha256Form = /^[0-9a-f]{64}$/
 
 const forms: Record<string, RegExp> = {
@@ -96,7 +105,7 @@ export function parseBackup(
     return undefined
   const { storageVersion, secretsKeys } = given
   const [encrypted, retention] = [parseEncrypted(given.encrypted), parseRetention(given.retention)]
-  if (given.version === version && !encrypted) return undefined
+  if (Number(given.version) > versionOf(encrypted)) return undefined
   const known = [...Object.keys(forms), ...counts].map((name) => [name, given[name]])
   return {
     ...(Object.fromEntries(known) as Omit<Backup, 'cluster' | 'etcd' | 'takenAt' | 'manual'>),
@@ -114,9 +123,14 @@ export function parseBackup(
 const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && Number(value) >= 0
 
 function parseEncrypted(value: unknown): Encrypted | undefined {
-  const { sizeBytes, sha256, secretsKey } = isObject(value) ? value : {}
+  const { sizeBytes, sha256, secretsKey, compression } = isObject(value) ? value : {}
   if (!isCount(sizeBytes) || !sha256Form.test(String(sha256))) return undefined
-  return { sizeBytes, sha256: String(sha256), ...(typeof secretsKey === 'string' && { secretsKey }) }
+  return {
+    sizeBytes,
+    sha256: String(sha256),
+    ...(typeof secretsKey === 'string' && { secretsKey }),
+    ...(compression === 'zstd' && { compression }),
+  }
 }
 
 function parseRetention(value: unknown): Retention | undefined {
@@ -126,7 +140,7 @@ function parseRetention(value: unknown): Retention | undefined {
 
 /** The text of `ID.json`. */
 export const writeBackup = (backup: Backup): string =>
-  `${JSON.stringify({ version: backup.encrypted ? version : 1, ...backup }, undefined, 2)}\n`
+  `${JSON.stringify({ version: versionOf(backup.encrypted), ...backup }, undefined, 2)}\n`
 
 /** A backup that a newer release took, or whose record cannot be read. */
 export interface UnreadableBackup {

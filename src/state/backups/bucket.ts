@@ -16,6 +16,7 @@ import {
   ignoreUnreadable,
   type OnUnreadable,
   parseListed,
+  recordOfFile,
   writeBackup,
 } from './backup.ts'
 import { type BucketObjects, bucketObjects, type StoredObject } from './bucket-objects.ts'
@@ -169,10 +170,9 @@ export function backupsInBucket(objects: BucketObjects, scratch: string): Backup
       const listed = await objects.list(`${cluster}/`)
       const names = new Set(listed.map(({ name }) => name))
       // A machine may have failed before it finished a backup. Files of other kinds may belong to a newer release.
-      const abandoned = listed.filter(({ name, modifiedMs }) => {
-        const [, backup] = /^(.*\/(?:main|events)-\d{8}t\d{6}z)\.(db|state)(\.age)?$/.exec(name) ?? []
-        return backup && !names.has(`${backup}.json`) && Date.now() - modifiedMs > abandonedMs
-      })
+      const abandoned = listed.filter(
+        ({ name, modifiedMs }) => !names.has(recordOfFile(name)) && Date.now() - modifiedMs > abandonedMs,
+      )
       await mapLimit(
         await removableBackups(await worthReading(cluster, listed), state),
         maxConcurrentRequests,

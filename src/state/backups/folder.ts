@@ -14,6 +14,7 @@ import {
   ignoreUnreadable,
   type OnUnreadable,
   parseListed,
+  recordOfFile,
   writeBackup,
 } from './backup.ts'
 import { removableBackups } from './state.ts'
@@ -113,8 +114,8 @@ async function linkOrCopy(from: string, to: string): Promise<void> {
 async function removeAbandoned(folder: string): Promise<void> {
   const names = await listIfThere(folder)
   for (const name of names) {
-    const [, id] = /^((?:main|events)-\d{8}t\d{6}z)\.(db|state)\.age$/.exec(name) ?? []
-    if (!id || names.includes(`${id}.json`)) continue
+    // Someone may have decrypted a snapshot here.
+    if (!name.endsWith('.age') || names.includes(recordOfFile(name))) continue
     const file = join(folder, name)
     if (Date.now() - (await stat(file)).ctimeMs > abandonedMs) await rm(file, { force: true })
   }

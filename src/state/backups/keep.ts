@@ -6,8 +6,9 @@ import { type SecretsKey, secretsKeysFormat } from '../pki/secrets-keys.ts'
 import { parseStoredCluster } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
-import { derivedKey, encryptToFile, publicHalfOf } from './age.ts'
+import { derivedKey, publicHalfOf } from './age.ts'
 import type { Backup, Encrypted, TakenBackup } from './backup.ts'
+import { packSnapshot } from './snapshot-file.ts'
 import { type ClusterState, readState, recordIn, sealState } from './state.ts'
 import { type BackupStore, refuseDamaged } from './store.ts'
 
@@ -28,7 +29,7 @@ export interface Draft {
 }
 
 /**
- * Encrypts a snapshot and a copy of the state store, and adds them to the backups.
+ * Compresses and encrypts a snapshot, encrypts a copy of the state store, and adds them to the backups.
  * @returns the backup as it is stored
  * @throws HoldfastError, those of `keepDraft`
  */
@@ -50,12 +51,12 @@ export async function encryptSnapshot(
   const [own = clusterKey] = secretsKeysIn(await readState(store, cluster))
   const recipients = own ? [...publicPems, publicHalfOf(derivedKey(own.secret))] : publicPems
   try {
-    const { plain, encrypted: sha256 } = await encryptToFile(recipients, snapshot, file)
+    const { plain, stored: sha256 } = await packSnapshot(recipients, snapshot, file)
     const { size } = await stat(file)
     return {
       file,
       plainSha256: plain,
-      encrypted: { sha256, sizeBytes: size, ...(own && { secretsKey: own.name }) },
+      encrypted: { sha256, sizeBytes: size, compression: 'zstd', ...(own && { secretsKey: own.name }) },
     }
   } catch (error) {
     await rm(file, { force: true })

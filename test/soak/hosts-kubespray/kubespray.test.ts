@@ -14,7 +14,7 @@ const master = () => bed.host('a')
 const run = (line: string) => bed.run(line.split(' '))
 const ssl = '/etc/ssl/etcd/ssl'
 const etcdOfKubernetes = '1.36.0'
-const snapshotFile = () => globSync(`${bed.computer}/backups/shop/*/*.db.age`)[0] ?? ''
+const snapshotFile = () => globSync(`${bed.computer}/backups/shop/*/*.db.zst.age`)[0] ?? ''
 
 async function startEtcd(): Promise<void> {
   const { host, address } = master()
@@ -101,8 +101,9 @@ test('a backup is verified, restores an object, and yields a plain snapshot', as
   await run('backup create shop')
 
   const [key, plain] = [join(bed.computer, 'backup.key'), join(bed.computer, 'snapshot.db')]
-  expect(await run('backup list shop')).toContain(basename(snapshotFile(), '.db.age'))
-  execFileSync('age', ['--decrypt', '--identity', key, '--output', plain, snapshotFile()])
+  expect(await run('backup list shop')).toContain(basename(snapshotFile(), '.db.zst.age'))
+  execFileSync('age', ['--decrypt', '--identity', key, '--output', `${plain}.zst`, snapshotFile()])
+  execFileSync('zstd', ['--decompress', '--quiet', `${plain}.zst`])
   const { etcdutl } = await etcdBinaries(etcdOfKubernetes)
   execFileSync(etcdutl, ['snapshot', 'restore', plain, `--data-dir=${plain}.data`], { stdio: 'pipe' })
   await kubectl(master(), 'delete', 'configmap', 'prices')
@@ -144,7 +145,7 @@ test('changes are refused while etcd and the API are down', async () => {
     'update cluster shop --yes',
     'recover shop',
     'recover shop --yes',
-    `etcd restore ${basename(snapshotFile(), '.db.age')} --cluster=shop --no-backup --yes`,
+    `etcd restore ${basename(snapshotFile(), '.db.zst.age')} --cluster=shop --no-backup --yes`,
     'certs renew shop',
     'host reboot --all --cluster=shop --yes',
     'component stop shop kube-scheduler --on=host-a --force',

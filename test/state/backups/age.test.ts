@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { partsOf } from '../../../src/base/exec/local.ts'
 import { withPlainSnapshot } from '../../../src/operations/backups/secrets.ts'
@@ -9,14 +10,15 @@ import { createCluster } from '../../../src/operations/cluster/create.ts'
 import { openCluster } from '../../../src/operations/operation.ts'
 import {
   createSealingKey,
-  decryptFile,
-  encryptToFile,
+  decrypt,
+  encrypt,
   parseKeyFile,
   publicHalfOf,
   writeKeyFile,
 } from '../../../src/state/backups/age.ts'
 import { backupFolder } from '../../../src/state/backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../../../src/state/backups/operator-key.ts'
+import { packSnapshot, unpackSnapshot } from '../../../src/state/backups/snapshot-file.ts'
 import { ensureSecretsKeys } from '../../../src/state/pki/cluster-pki.ts'
 import { keys } from '../../../src/state/store/keys.ts'
 import { declare, testOperation } from '../../operations/support.ts'
@@ -26,6 +28,9 @@ let bed: ReturnType<typeof testOperation>
 const inHome = (...path: string[]) => join(bed.operation.home.dir, ...path)
 const age = (key: string, file: string) =>
   execFileSync('age', ['--decrypt', '--identity', key, file], { maxBuffer: 2 ** 25 })
+const unzstd = (input: Buffer) => execFileSync('zstd', ['--decompress'], { input, maxBuffer: 2 ** 25 })
+const joined = async (parts: AsyncIterable<Buffer>) =>
+  Buffer.concat(await Array.fromAsync(parts, (part) => Buffer.from(part)))
 
 beforeEach(async () => {
   bed = testOperation()
@@ -34,14 +39,14 @@ beforeEach(async () => {
 })
 afterEach(() => bed.remove())
 
-test('age itself opens both files of a backup with the key in the home', async () => {
+test('age and zstd open both files of a backup with the key in the home', async () => {
   const content = Buffer.concat([Buffer.from('a password'), randomBytes(200_000)])
 
   const { id, uuid } = await take(bed.operation, new Date(), content)
 
   const file = (ending: string) => inHome('backups/try', uuid, id + ending)
-  expect(readFileSync(file('.db.age')).includes('a password')).toBe(false)
-  expect(age(inHome('backup.key'), file('.db.age')).equals(content)).toBe(true)
+  expect(readFileSync(file('.db.zst.age')).includes('a password')).toBe(false)
+  expect(unzstd(age(inHome('backup.key'), file('.db.zst.age'))).equals(content)).toBe(true)
   const { records } = JSON.parse(age(inHome('backup.key'), file('.state.age')).toString())
   expect(records['pki/private/secrets-keys.json']).toBe(
     (await bed.operation.store.get(keys.secretsKeys('try')))?.value,
@@ -56,7 +61,9 @@ test('the key of an earlier release opens new backups, with age once it is conve
 
   writeFileSync(inHome('converted'), await writeKeyFile(await backupPrivateKey(bed.operation.home)))
 
-  expect(age(inHome('converted'), inHome('backups/try', uuid, `${id}.db.age`)).toString()).toBe('data')
+  expect(unzstd(age(inHome('converted'), inHome('backups/try', uuid, `${id}.db.zst.age`))).toString()).toBe(
+    'data',
+  )
 })
 
 test('the cluster opens its own snapshot without that key, and leaves no plain copy', async () => {
@@ -101,12 +108,11 @@ test.each([0, 1, chunk, chunk + 1, 16 * chunk, 300 * chunk - 1])(
     writeFileSync(key, await writeKeyFile(pem))
     writeFileSync(plain, content)
 
-    await encryptToFile([publicHalfOf(pem)], partsOf(plain), ours)
+    writeFileSync(ours, await joined(encrypt([publicHalfOf(pem)], partsOf(plain))))
     execFileSync('age', ['--encrypt', '--identity', key, '--output', theirs, plain])
-    await decryptFile(pem, theirs, plain)
 
     expect(age(key, ours).equals(content)).toBe(true)
-    expect(readFileSync(plain).equals(content)).toBe(true)
+    expect((await joined(decrypt(pem, theirs))).equals(content)).toBe(true)
   },
 )
 
@@ -114,8 +120,7 @@ test('a file that was cut at a chunk, extended or changed does not open', async 
   const pem = createSealingKey()
   const [plain, file] = [inHome('plain'), inHome('file')]
   writeFileSync(plain, randomBytes(2 * chunk))
-  await encryptToFile([publicHalfOf(pem)], partsOf(plain), file)
-  const whole = readFileSync(file)
+  const whole = await joined(encrypt([publicHalfOf(pem)], partsOf(plain)))
   const changed = Buffer.from(whole)
   changed[chunk] ^= 1
 
@@ -127,6 +132,57 @@ test('a file that was cut at a chunk, extended or changed does not open', async 
     Buffer.from('text'),
   ]) {
     writeFileSync(file, damaged)
-    await expect(decryptFile(pem, file, plain)).rejects.toThrow()
+    await expect(joined(decrypt(pem, file))).rejects.toThrow()
   }
+})
+
+async function packed(content: Buffer) {
+  const pem = createSealingKey()
+  const [plain, file, copy] = ['plain', 'file', 'copy'].map((name) => inHome(name))
+  writeFileSync(plain, content)
+  const { stored } = await packSnapshot([publicHalfOf(pem)], partsOf(plain), file)
+  const encrypted = { sha256: stored, sizeBytes: statSync(file).size, compression: 'zstd' } as const
+  const unpack = (sizeBytes = content.length) => unpackSnapshot(pem, { encrypted, sizeBytes }, file, copy)
+  return { pem, file, copy, encrypted, unpack }
+}
+
+test('a snapshot that is larger than the read buffer is stored smaller, and comes back whole', async () => {
+  const pages = Array.from({ length: 2_000 }, () => Buffer.concat([randomBytes(800), Buffer.alloc(3_296)]))
+  const { copy, encrypted, unpack } = await packed(Buffer.concat(pages))
+
+  await unpack()
+
+  expect(readFileSync(copy).equals(Buffer.concat(pages))).toBe(true)
+  expect(encrypted.sizeBytes).toBeLessThan(0.25 * statSync(copy).size)
+})
+
+test('a snapshot never grows beyond its recorded size', async () => {
+  const { copy, unpack } = await packed(Buffer.alloc(30e6))
+
+  await expect(unpack(1e6)).rejects.toThrow('recorded 1000000 bytes')
+
+  expect(statSync(copy).size).toBeLessThanOrEqual(1e6)
+})
+
+test('a compressed stream that was cut or changed before its encryption does not open', async () => {
+  const { pem, file, unpack } = await packed(randomBytes(3e6))
+  const whole = await joined(decrypt(pem, file))
+  const changed = Buffer.from(whole)
+  changed[2e6] ^= 1
+
+  for (const damaged of [whole.subarray(0, 2e6), changed, Buffer.from('text')]) {
+    writeFileSync(file, await joined(encrypt([publicHalfOf(pem)], Readable.from([damaged]))))
+    await expect(unpack()).rejects.toThrow()
+  }
+})
+
+test('a snapshot whose source fails is not taken for complete', async () => {
+  async function* cutOff() {
+    yield randomBytes(2e6)
+    throw new Error('connection lost')
+  }
+
+  const packing = packSnapshot([publicHalfOf(createSealingKey())], cutOff(), inHome('file'))
+
+  await expect(packing).rejects.toThrow('connection lost')
 })
