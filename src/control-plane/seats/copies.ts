@@ -29,6 +29,7 @@ export async function copiesOn(cloud: Cloud, machine: Machine): Promise<VolumeCo
     where: id,
     generation: found.stamp.generation,
     attempt: found.stamp.attempt,
+    founders: found.stamp.founders?.length,
     ...found.log,
     machine: id,
     found,

@@ -4,7 +4,7 @@ import { messageOf } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
 import type { OperatorContext } from '../../clouds/cloud.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import { preparingMaster, type Seats } from './rebuild.ts'
+import { preparingMaster, type Seats } from './prepare.ts'
 
 /**
  * Checks the free space on the master that would restore a backup. Changes nothing. Passes if the space cannot be

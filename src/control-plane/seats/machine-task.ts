@@ -9,7 +9,7 @@ import { isLegacy, replaceLegacyMachines } from '../../core/legacy.ts'
 
 type Target = Pick<Machine, 'id' | 'userData'>
 
-const movesData: readonly (keyof Tasks)[] = ['backup', 'prepare']
+const movesData: readonly (keyof Tasks)[] = ['backup', 'prepare', 'prepare-together']
 const taskTimeoutMs = 25 * 60_000
 const helloTimeoutMs = 2 * 60_000
 
@@ -51,7 +51,7 @@ export async function handshakeWithAgent(
   // Never invoke a legacy agent: it ignores its arguments and would start a second instance.
   refuseLegacyAgents([machine], what)
   const host = await cloud.host(machine.id)
-  const { versions, tasks } = await helloOf(host)
+  const { versions, tasks } = await helloOnce(machine, host)
   if (versions.every((version) => version > taskVersion)) {
     const why = `its tasks have version ${versions.join(' or ')}; this release supports version ${taskVersion}`
     throw new FormatTooNewError(`The agent on ${machine.id}`, why)
@@ -73,6 +73,15 @@ function agentTooOld({ id, userData }: Target, what: string): HoldfastError {
   return new HoldfastError('agent-too-old', `The agent on ${id} is too old to ${what}`, {
     remedy: `${replaceLegacyMachines(cluster)} If the cluster is down, run \`holdfast delete cluster ${cluster} --keep-volumes --yes\` first: new machines then continue with the same data.`,
   })
+}
+
+/** A machine keeps its agent, and each question starts a process there. */
+const hellos = new WeakMap<Target, Hello>()
+
+async function helloOnce(machine: Target, host: Host): Promise<Hello> {
+  const hello = hellos.get(machine) ?? (await helloOf(host))
+  hellos.set(machine, hello)
+  return hello
 }
 
 async function helloOf(host: Host): Promise<Hello> {

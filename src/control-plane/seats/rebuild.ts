@@ -1,24 +1,15 @@
-import { HoldfastError } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
-import type { Cloud, OperatorContext } from '../../clouds/cloud.ts'
+import type { OperatorContext } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { oldestFirst } from '../../core/plan/versions.ts'
-import type { SeatRecord, Stamp } from '../../core/quorum/records.ts'
+import type { Stamp } from '../../core/quorum/records.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { genesisFormat, seatFormat } from '../../state/store/etcd-records.ts'
 import { keys } from '../../state/store/keys.ts'
 import { changeRecord } from '../../state/store/store.ts'
 import type { LostEtcd, RebuildContext } from '../control-plane.ts'
-import { isOnVolume, refuseOutdatedPlan, withCopiedSource } from './copies.ts'
+import { refuseOutdatedPlan, withCopiedSource } from './copies.ts'
 import { runTask } from './machine-task.ts'
-
-/** A cluster's running masters, and the records of their seats. */
-export interface Seats {
-  cluster: string
-  cloud: Cloud
-  masters: Machine[]
-  seats: SeatRecord[]
-}
+import { type Founders, prepare, type Seats } from './prepare.ts'
 
 /**
  * No agent runs until every reachable disk has the next generation or no data at all. Otherwise, members of the old
@@ -39,32 +30,50 @@ export async function nextGeneration(
     Promise.all(hosts.map((host) => host.run(pauseAgent))),
   )
   try {
-    const stamps: Stamp[] = []
+    const founded: Founders[] = []
     const prepared: LostEtcd[] = []
     for (const etcd of etcds) {
-      const { from } = etcd.decision
-      const title = `Prepare etcd ${etcd.etcd} from ${from.where}`
-      stamps.push(await step(`prepare ${etcd.etcd}`, title, () => prepare(left, etcd, dependencies)))
+      const title = `Prepare etcd ${etcd.etcd} from ${etcd.decision.from.where}`
+      founded.push(
+        await step(`prepare ${etcd.etcd}`, title, () => prepare(context, left, etcd, dependencies)),
+      )
       if (etcd.decision.do === 'rebuild') prepared.push(await withCopiedSource(left, etcd))
     }
     await dependencies.refuseLostLock()
     await step('advance', 'Activate the new data', async () => {
       // A slow upload may have outlasted the pause.
       await Promise.all(hosts.map((host) => host.run(pauseAgent)))
-      const generations = Object.fromEntries(stamps.map(({ etcd, generation }) => [etcd, generation]))
-      const seats = Object.fromEntries(stamps.map(({ etcd, seat }) => [etcd, seat]))
-      const rebuilt = left.seats.filter(({ seat }) => stamps.some((stamp) => stamp.seat === seat))
-      const isRebuilt = ({ id }: Machine): boolean => rebuilt.some(({ machine }) => machine === id)
-      for (const some of [masters.filter((one) => !isRebuilt(one)), masters.filter(isRebuilt)]) {
-        // The first check spares a cluster that works again. The second reads the final logs of the other masters.
-        if (!dependencies.isRollback) await refuseOutdatedPlan(left, prepared)
-        await Promise.all(some.map((one) => runTask(cloud, one, 'advance', { ...generations, seats })))
-      }
+      await activate(left, founded, dependencies.isRollback ? [] : prepared)
     })
-    for (const stamp of stamps) await recordGeneration(context, cluster, stamp)
+    for (const stamps of founded) await recordGeneration(context, cluster, stamps)
   } finally {
     await step('resume', 'Resume the agents', () => resumeAgents(left))
   }
+}
+
+/**
+ * No master gets the new data in place until all but the sources have stopped their old members.
+ * @param checked the etcd clusters whose old members must have no writes that the new data lacks
+ */
+async function activate(
+  left: Seats,
+  founded: readonly Founders[],
+  checked: readonly LostEtcd[],
+): Promise<void> {
+  const generations = Object.fromEntries(founded.map(([{ etcd, generation }]) => [etcd, generation]))
+  const isOn = ({ id }: Machine, { seat }: Stamp): boolean =>
+    left.seats.some((one) => one.seat === seat && one.machine === id)
+  const advance = (master: Machine, keepsDrafts: boolean): Promise<void> => {
+    const own = founded.map((stamps) => stamps.find((stamp) => isOn(master, stamp)) ?? stamps[0])
+    const seats = Object.fromEntries(own.map(({ etcd, seat }) => [etcd, seat]))
+    return runTask(left.cloud, master, 'advance', { ...generations, seats, keepsDrafts })
+  }
+  const others = left.masters.filter((master) => !founded.some(([source]) => isOn(master, source)))
+  // The first check spares a cluster that works again. The second reads the final logs of the other masters.
+  await refuseOutdatedPlan(left, checked)
+  await Promise.all(others.map((master) => advance(master, true)))
+  await refuseOutdatedPlan(left, checked)
+  await Promise.all(left.masters.map((master) => advance(master, false)))
 }
 
 /** If the command is killed, this unit restarts the agent. */
@@ -81,62 +90,26 @@ export async function resumeAgents({ cloud, masters }: Seats): Promise<void> {
 }
 
 /**
- * The master that prepares the new data: the one that holds it or, for a backup, the first with the oldest version.
- * @param holder the machine that has the data, unless it is a backup
- */
-export function preparingMaster({ seats, masters }: Seats, holder?: string): Machine | undefined {
-  const bySeat = seats.toSorted((one, other) => one.seat.localeCompare(other.seat))
-  const seated = bySeat.flatMap(({ machine }) => masters.filter(({ id }) => id === machine))
-  return holder === undefined ? oldestFirst(seated)[0] : seated.find(({ id }) => id === holder)
-}
-
-async function prepare(
-  left: Seats,
-  { etcd, genesis, decision }: LostEtcd,
-  { withSnapshot }: RebuildContext,
-): Promise<Stamp> {
-  const { from } = decision
-  if (decision.do === 'finish' && isOnVolume(from)) return from.found.stamp
-  const master = preparingMaster(left, isOnVolume(from) ? from.machine : undefined)
-  const seat = left.seats.find(({ machine }) => machine === master?.id)
-  if (!seat || !master) throw new HoldfastError('no-machine-runs', `No master of ${left.cluster} is running`)
-  const host = await left.cloud.host(seat.machine)
-  const request = {
-    etcd,
-    seat: seat.seat,
-    record: seat.members[etcd],
-    epoch: seat.epoch,
-    uuid: genesis.uuid,
-    generation: decision.do === 'rebuild' ? decision.generation : from.generation,
-    formerGeneration: from.generation,
-  }
-  if (isOnVolume(from))
-    return runTask(left.cloud, master, 'prepare', { ...request, from: { folder: from.found.folder } })
-  if (!from.backup) throw new Error(`${from.where} has no agent`)
-  const remote = `/var/lib/holdfast/${from.backup.id}.db`
-  await withSnapshot(from.backup, (file) => host.upload(file, remote))
-  try {
-    return await runTask(left.cloud, master, 'prepare', { ...request, from: { snapshot: remote } })
-  } finally {
-    await host.run(['rm', '-f', remote]).catch(() => {})
-  }
-}
-
-/**
- * The seat record is written first. While the genesis record still has the old generation, the seat's agent treats the
+ * The seat records are written first. While the genesis record still has the old generation, a seat's agent treats the
  * store as rolled back and runs the member anyway.
  */
-async function recordGeneration({ store }: OperatorContext, cluster: string, stamp: Stamp): Promise<void> {
-  const { etcd, seat, volumeId, epoch, memberId, uuid, generation, attempt } = stamp
-  await changeRecord(store, keys.seat(cluster, seat), seatFormat, (record) => ({
-    ...record,
-    members: { ...record.members, [etcd]: { state: 'voter', memberId, volumeId, epoch } },
-  }))
+async function recordGeneration(
+  { store }: OperatorContext,
+  cluster: string,
+  stamps: Founders,
+): Promise<void> {
+  for (const { etcd, seat, volumeId, epoch, memberId } of stamps) {
+    await changeRecord(store, keys.seat(cluster, seat), seatFormat, (record) => ({
+      ...record,
+      members: { ...record.members, [etcd]: { state: 'voter', memberId, volumeId, epoch } },
+    }))
+  }
+  const [{ etcd, seat, uuid, generation, attempt, founders = [seat] }] = stamps
   await changeRecord(store, keys.genesis(cluster, etcd as EtcdName), genesisFormat, () => ({
     uuid,
     generation,
     attempt,
     phase: 'formed' as const,
-    founders: [seat],
+    founders,
   }))
 }

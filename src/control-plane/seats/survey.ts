@@ -24,7 +24,8 @@ import {
 import { openCheckContext, type SeatCluster } from './checks/checks.ts'
 import { copiesOn, isCopyOf } from './copies.ts'
 import { isAgentTooOld } from './machine-task.ts'
-import { nextGeneration, resumeAgents, type Seats } from './rebuild.ts'
+import type { Seats } from './prepare.ts'
+import { nextGeneration, resumeAgents } from './rebuild.ts'
 
 const pollIntervalMs = 1_000
 

@@ -59,6 +59,8 @@ export interface Stamp {
    * another attempt comes from a rolled-back store.
    */
   formed?: true
+  /** The seats that a recovery gave this generation's data. The genesis is recorded from it. */
+  founders?: string[]
 }
 
 export const etcdToken = (genesis: Pick<Genesis, 'uuid' | 'generation' | 'attempt'>): string =>

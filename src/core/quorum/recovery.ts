@@ -11,6 +11,8 @@ export interface Copy {
   /** The Raft term and index of its last log entry. */
   term: number
   index: number
+  /** On seats: how many members a recovery bootstrapped its generation with. Default: 1. */
+  founders?: number
   /** With self-healing: it does not belong to the etcd cluster that its host followed last. */
   isForeign?: boolean
   /** On existing hosts: it is on a former master. Then `isForeign` means that no master or spare knows its cluster ID. */
@@ -55,7 +57,12 @@ export function decideRecovery<C extends Copy>(left: RemainingEtcd<C>, chosen?: 
   const { etcd, genesis, voters, answering, quorum, stopped = [] } = left
   const copies = rankCopies(left.copies)
   const [best] = copies
-  if (best?.kind === 'member' && best.generation > genesis.generation) {
+  const inPlace = copies.filter(
+    ({ kind, generation }) => kind === 'member' && generation === best?.generation,
+  )
+  // With too few members in place, that generation could never elect a leader.
+  const isViable = quorum || hasQuorum(best?.founders ?? 1, inPlace.length)
+  if (best?.kind === 'member' && best.generation > genesis.generation && isViable) {
     return {
       do: 'finish',
       from: best,

@@ -48,6 +48,7 @@ export const stampFormat = jsonFormat(
     memberId: string,
     clusterId: string,
     formed: optional(oneOf(true)),
+    founders: optional(listOf(string)),
   }),
 )
 

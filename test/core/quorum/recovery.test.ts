@@ -18,6 +18,7 @@ import {
  *   voters N answering N [quorum]
  *   genesis GENERATION [forming]                       := genesis 1
  *   member|set-aside|backup WHERE GENERATION/ATTEMPT TERM/INDEX [foreign | MINUTE_OF_ITS_LAST_WRITE]
+ *   founders N                                         := the copies above began with one member
  *   stopped WHERE                                      := every member was started again
  *   chosen WHERE                                       := the operator leaves it to Holdfast
  *   -> DO [from WHERE][, generation N]: REASON
@@ -56,6 +57,7 @@ function parseCase(text: string) {
     } else if (fact === 'genesis')
       left.genesis = { generation: Number(one), phase: two === 'forming' ? two : 'formed' }
     else if (fact === 'chosen') chosen = one
+    else if (fact === 'founders') for (const copy of copies) copy.founders = Number(one)
     else if (fact === 'stopped') left.stopped = [one]
     else {
       const [generation = 0, attempt = 0] = two.split('/').map(Number)

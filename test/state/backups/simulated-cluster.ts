@@ -1,4 +1,5 @@
 import { readFile } from 'node:fs/promises'
+import { setImmediate } from 'node:timers/promises'
 import { expect, vi } from 'vitest'
 import { agentFiles, dispatchTask } from '../../../src/agent/tasks/protocol.ts'
 import { componentVersions } from '../../../src/assets/versions.ts'
@@ -162,20 +163,31 @@ function replaceCloud(cluster: SimulatedCluster): void {
     )
 }
 
+/** The snapshots that masters send to each other. */
+const shared = new Map()
+
 function hostOf(cluster: SimulatedCluster, machine: Booted) {
   const seat = seatOf(machine)
   const volume = cluster.volumes.get(seat)
+  async function prepare({ from, generation, founders = [seat], shares }) {
+    if (from.folder) stop(volume)
+    if (from.snapshot)
+      expect(etcdOf(machine), 'older members cannot join a newer one').toBe(oldestEtcd(cluster))
+    // The source's task has started first.
+    if (from.id) await setImmediate()
+    const objects = from.folder ? [volume.current, ...volume.aside][from.folder].objects : machine.uploaded
+    volume.draft = from.id
+      ? (shared.get(from.id) ?? fail('connection refused'))
+      : { generation, index: 1, voters: [...founders], founders, objects: structuredClone(objects) }
+    if (shares) shared.set(shares.id, volume.draft)
+    return stampOf(seat, volume.draft)
+  }
   const tasks = {
     copies: () => copiesOn(seat, volume),
     backup: () => backUp(cluster),
-    prepare({ from, generation }) {
-      if (from.folder) stop(volume)
-      else expect(etcdOf(machine), 'older members cannot join a newer one').toBe(oldestEtcd(cluster))
-      const objects = from.folder ? [volume.current, ...volume.aside][from.folder].objects : machine.uploaded
-      volume.draft = { generation, index: 1, voters: [seat], objects: structuredClone(objects) }
-      return stampOf(seat, volume.draft)
-    },
-    advance: ({ main, seats }) => advance(volume, main, seats.main === seat),
+    prepare,
+    'prepare-together': prepare,
+    advance: ({ main, seats, keepsDrafts }) => advance(volume, main, seats.main === seat, keepsDrafts),
     'renew-kubelet': () => {},
     'token-keys': () => {},
   }

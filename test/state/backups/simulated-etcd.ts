@@ -13,6 +13,7 @@ export interface Data {
   generation: number
   index: number
   voters: string[]
+  founders?: string[]
   /** By their path in the API. */
   objects: Objects
 }
@@ -50,7 +51,7 @@ export function stop(volume: Volume): void {
   volume.runs = false
 }
 
-export const stampOf = (seat: string, { generation }: Pick<Data, 'generation'>): Stamp => ({
+export const stampOf = (seat: string, { generation, founders }: Data): Stamp => ({
   uuid,
   etcd: 'main',
   seat,
@@ -60,6 +61,7 @@ export const stampOf = (seat: string, { generation }: Pick<Data, 'generation'>):
   attempt: 1,
   memberId: seat,
   clusterId: `${generation}`,
+  founders: founders?.includes(seat) ? founders : undefined,
 })
 
 /** The task `copies`. A folder's name is its place in this list. */
@@ -71,12 +73,13 @@ export const copiesOn = (seat: string, { current, aside }: Volume): FoundCopy[] 
   })
 
 /** The task `advance`. */
-export function advance(volume: Volume, generation: number, isFirstMaster: boolean): void {
+export function advance(volume: Volume, generation: number, isFounder: boolean, keepsDraft: boolean): void {
   if (volume.current && volume.current.generation < generation) {
     volume.aside.push(structuredClone(volume.current))
     Object.assign(volume, { runs: false, current: undefined })
   }
-  if (isFirstMaster && volume.draft?.generation === generation) volume.current = volume.draft
+  if (keepsDraft) return
+  if (isFounder && volume.draft?.generation === generation) volume.current = volume.draft
   volume.draft = undefined
 }
 

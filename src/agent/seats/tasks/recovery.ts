@@ -19,6 +19,7 @@ import { ETCD_NAMES, type EtcdName } from '../../../spec/types.ts'
 import { stampFormat } from '../../../state/store/etcd-records.ts'
 import { command } from '../../command.ts'
 import { folders } from '../../context.ts'
+import { etcdFiles, readEtcdClientPki } from '../../etcd/client-pki.ts'
 import { snapshotOf } from '../../etcd/standalone.ts'
 import { readIfThere, writeDurably } from '../../files.ts'
 import type { InstanceProvider } from '../../instance-provider.ts'
@@ -36,6 +37,7 @@ import {
   stampDisk,
   stampFile,
 } from '../etcd/volumes.ts'
+import { fetchSnapshot, type SharedSnapshot, shareSnapshot } from './share-snapshot.ts'
 
 const mountWithinMs = 2 * 60_000
 const mountEveryMs = 1_000
@@ -85,74 +87,123 @@ interface PrepareRequest {
   epoch: number
   uuid: string
   generation: number
-  /** A member's data on this machine, or a snapshot. */
-  from: { folder: string } | { snapshot: string }
+  /** A member's data or a snapshot on this machine, or a snapshot that another master shares. */
+  from: { folder: string } | { snapshot: string } | SharedSnapshot
   /** The generation of the data in `from`. */
   formerGeneration: number
+  /** The seats that restore the same snapshot. Default: only this one. */
+  founders?: string[]
+  /** How the other founders get it from this machine. */
+  shares?: SharedSnapshot
 }
 
 /**
- * Prepares the data of a new generation next to the volume's current data: a cluster with only this member, built
- * from a copy. Nothing uses it before `advance`.
+ * Prepares this seat's member of a new generation, next to the volume's current data. Nothing uses it before `advance`.
+ * @throws HoldfastError `member-not-rebuilt`
  */
-export async function prepareGeneration(cloud: InstanceProvider, request: PrepareRequest): Promise<Stamp> {
-  const { etcd, seat, uuid, generation, from } = request
+export function prepareGeneration(cloud: InstanceProvider, request: PrepareRequest): Promise<Stamp> {
+  const { shares, founders = [request.seat] } = request
+  const own = join(folders.state, 'survivor.db')
+  return exclusively(async () => {
+    const snapshot = provideSnapshot(request, own)
+    const sharing =
+      shares && memberPki().then((pki) => shareSnapshot(shares, pki, founders.length - 1, snapshot))
+    const draft = writeDraft(cloud, request, snapshot)
+    // If sharing fails, the other masters report it.
+    await Promise.allSettled([snapshot, sharing, draft])
+    await rm(own, { force: true })
+    return draft
+  })
+}
+
+async function provideSnapshot({ etcd, from }: PrepareRequest, file: string): Promise<string> {
+  if ('snapshot' in from) return from.snapshot
+  if ('folder' in from) {
+    await stopEtcd(etcd)
+    await snapshotOf(from.folder, file)
+  } else await fetchSnapshot(from, await memberPki(), file)
+  return file
+}
+
+const memberPki = (): ReturnType<typeof readEtcdClientPki> =>
+  readEtcdClientPki({
+    ca: etcdFiles.ca,
+    clientCert: join(folders.etcdPki, 'peer.crt'),
+    clientKey: join(folders.etcdPki, 'peer.key'),
+  })
+
+async function writeDraft(
+  cloud: InstanceProvider,
+  request: PrepareRequest,
+  ready: Promise<string>,
+): Promise<Stamp> {
+  const { etcd, seat, uuid, generation, epoch, founders = [seat] } = request
+  const identity = await cloud.identify()
+  const volumeId = await untilMounted({ identity, provider: cloud }, request)
+  await refuseUnplannedData(request, volumeId)
+  const urlOf = (one: string): string => peerUrl(identity.cluster, etcd, one)
+  const token = etcdToken({ uuid, generation, attempt: 1 })
+  const idOf = (one: string): string => memberId([urlOf(one)], token)
   // A cluster that is recreated from a backup may count generations from the beginning.
   const generationsAhead = Math.max(1, generation - request.formerGeneration)
-  return exclusively(async () => {
-    const identity = await cloud.identify()
-    const volumeId = await untilMounted({ identity, provider: cloud }, request)
-    const url = peerUrl(identity.cluster, etcd, seat)
-    const token = etcdToken({ uuid, generation, attempt: 1 })
-    const id = memberId([url], token)
-    const stamp: Stamp = {
-      uuid,
-      etcd,
-      seat,
-      volumeId,
-      epoch: request.epoch,
-      generation,
-      attempt: 1,
-      memberId: id,
-      clusterId: clusterId([id]),
-      formed: true,
-    }
-    const draft = draftFolder(etcd)
+  const draft = draftFolder(etcd)
+  await rm(draft, { recursive: true, force: true })
+  try {
+    const snapshot = await ready
+    const args = [
+      `--name=${seat}`,
+      `--initial-cluster=${founders.map((one) => `${one}=${urlOf(one)}`).join()}`,
+      `--initial-advertise-peer-urls=${urlOf(seat)}`,
+      `--initial-cluster-token=${token}`,
+      `--data-dir=${join(draft, 'data')}`,
+      // Clients that watched the old data must read everything again.
+      `--bump-revision=${generationsAhead * revisionsPerGeneration}`,
+      '--mark-compacted',
+    ]
+    const { size } = await stat(snapshot)
+    const space = { freeBytes: await freeBytes(mountPoint(etcd)), older: await asideFolders(etcd) }
+    refuseFullVolume(etcd, identity.machineId, space, size)
+    const timeoutMs = timeLimitMs(size)
+    await command('etcdutl', ['snapshot', 'restore', snapshot, ...args], { timeoutMs })
+    await command('sync', ['--file-system', draft], { timeoutMs })
+  } catch (error) {
+    // The current member may still run on this volume.
     await rm(draft, { recursive: true, force: true })
-    const own = join(folders.state, 'survivor.db')
-    try {
-      if ('folder' in from) {
-        await stopEtcd(etcd)
-        await snapshotOf(from.folder, own)
-      }
-      const snapshot = 'snapshot' in from ? from.snapshot : own
-      const args = [
-        `--name=${seat}`,
-        `--initial-cluster=${seat}=${url}`,
-        `--initial-advertise-peer-urls=${url}`,
-        `--initial-cluster-token=${token}`,
-        `--data-dir=${join(draft, 'data')}`,
-        // Clients that watched the old data must read everything again.
-        `--bump-revision=${generationsAhead * revisionsPerGeneration}`,
-        '--mark-compacted',
-      ]
-      const { size } = await stat(snapshot)
-      const space = { freeBytes: await freeBytes(mountPoint(etcd)), older: await asideFolders(etcd) }
-      refuseFullVolume(etcd, identity.machineId, space, size)
-      const timeoutMs = timeLimitMs(size)
-      await command('etcdutl', ['snapshot', 'restore', snapshot, ...args], { timeoutMs })
-      await command('sync', ['--file-system', draft], { timeoutMs })
-    } catch (error) {
-      // The current member may still run on this volume.
-      await rm(draft, { recursive: true, force: true })
-      throw error
-    } finally {
-      await rm(own, { force: true })
-    }
-    // Written last, so that an interrupted preparation has none.
-    await writeDurably(stampFile(etcd, draft), stampFormat.write(stamp))
-    return stamp
-  })
+    throw error
+  }
+  const ids = { memberId: idOf(seat), clusterId: clusterId(founders.map(idOf)) }
+  const stamp: Stamp = {
+    uuid,
+    etcd,
+    seat,
+    volumeId,
+    epoch,
+    generation,
+    attempt: 1,
+    ...ids,
+    formed: true,
+    founders,
+  }
+  // Written last, so that an interrupted preparation has none.
+  await writeDurably(stampFile(etcd, draft), stampFormat.write(stamp))
+  return stamp
+}
+
+/**
+ * The volume may not have been mounted when the copies were ranked. A member of an earlier attempt would have the same
+ * IDs as the new one, and other data.
+ */
+async function refuseUnplannedData(
+  { etcd, generation, from }: PrepareRequest,
+  volumeId: string,
+): Promise<void> {
+  const disk = await observeDisk(etcd, volumeId)
+  const refuse = (why: string): never => {
+    throw new HoldfastError('member-not-rebuilt', why, { remedy: 'Run the command again.' })
+  }
+  if (disk.kind === 'stamped' && disk.stamp.generation >= generation)
+    refuse(`Volume ${volumeId} already has generation ${disk.stamp.generation} of etcd ${etcd}`)
+  if (disk.kind === 'not-proven' && 'address' in from) refuse(disk.reason)
 }
 
 /** Two WAL segments for the new member. */
@@ -205,18 +256,21 @@ async function untilMounted(
   return mounted as string
 }
 
+/** The new generation of each etcd cluster. */
+interface AdvanceRequest extends Partial<Record<EtcdName, number>> {
+  /** A seat that prepared it in this attempt. An earlier one may have left a draft with the same number elsewhere. */
+  seats?: Partial<Record<EtcdName, string>>
+  /** Only moves the old data aside. */
+  keepsDrafts?: boolean
+}
+
 /**
  * Stops this machine's members of earlier generations and moves their data aside, so that no agent can start them
- * again, even with a stale state store. On the machine that prepared the new generation, its data is moved into place.
- * @param generations the new generation of each etcd cluster
- * @param seats where each was prepared. An interrupted recovery may have left a draft with the same number elsewhere.
+ * again, even with a stale state store. On a machine that prepared the new generation, its data is moved into place.
  */
 export async function advance(
   _cloud: InstanceProvider,
-  {
-    seats,
-    ...generations
-  }: Partial<Record<EtcdName, number>> & { seats?: Partial<Record<EtcdName, string>> },
+  { seats, keepsDrafts, ...generations }: AdvanceRequest,
 ): Promise<void> {
   await exclusively(async () => {
     // They would keep using their caches of the old data. The agent starts them after the apiserver.
@@ -230,6 +284,7 @@ export async function advance(
         await stopEtcd(etcd)
         await setAside(etcd, disk.stamp)
       }
+      if (keepsDrafts) continue
       const draft = draftFolder(etcd)
       const prepared = await stampIn(etcd, draft)
       if (prepared?.generation === generation && prepared.seat === (seats?.[etcd] ?? prepared.seat)) {

@@ -15,6 +15,8 @@ const tasks = {
   'prune-backups': async ({ backups }: InstanceProvider) => backups.prune?.(),
   copies: findCopies,
   prepare: prepareGeneration,
+  // Agents without this task ignore `founders`.
+  'prepare-together': prepareGeneration,
   advance,
   'renew-kubelet': renewKubelet,
   'token-keys': observeTokenKeys,

@@ -1,0 +1,66 @@
+import { randomBytes } from 'node:crypto'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { fetchSnapshot, shareSnapshot } from '../../../src/agent/seats/tasks/share-snapshot.ts'
+import { createAuthority, issueCertificate } from '../../../src/state/pki/certificates.ts'
+
+async function memberOf(ca) {
+  const request = { commonName: 'a', ipAddresses: ['127.0.0.1'], usages: 'both' } as const
+  const { certPem, keyPem } = await issueCertificate(ca, request)
+  return { ca: ca.certPem, cert: certPem, key: keyPem }
+}
+
+const pki = await memberOf(await createAuthority('etcd-ca'))
+const content = randomBytes(8e6)
+let folder: string
+let shared: { address: string; id: string; port: number }
+const at = (name: string) => join(folder, name)
+
+beforeEach(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'share-'))
+  writeFileSync(at('source'), content)
+  const probe = createServer()
+  await new Promise((resolve) => probe.listen(0, '127.0.0.1', resolve))
+  shared = { address: '127.0.0.1', id: 'attempt-2', port: probe.address().port }
+  await new Promise((resolve) => probe.close(resolve))
+})
+afterEach(() => rmSync(folder, { recursive: true }))
+
+test('masters that ask before the source listens, and before it has the snapshot, get all of it', async () => {
+  const fetching = ['b', 'c'].map((name) => fetchSnapshot(shared, pki, at(name), 20_000))
+  await sleep(200)
+
+  await Promise.all([shareSnapshot(shared, pki, 2, sleep(300, at('source'))), ...fetching])
+
+  expect(['b', 'c'].map((name) => readFileSync(at(name)).equals(content))).toEqual([true, true])
+})
+
+test('neither another cluster nor another attempt gets the snapshot', async () => {
+  const sharing = shareSnapshot(shared, pki, 1, Promise.resolve(at('source')))
+  const stranger = { ...(await memberOf(await createAuthority('etcd-ca'))), ca: pki.ca }
+
+  await expect(fetchSnapshot({ ...shared, id: 'attempt-1' }, pki, at('b'))).rejects.toThrow('404')
+  await expect(fetchSnapshot(shared, stranger, at('b'), 0)).rejects.toThrow()
+
+  await Promise.all([fetchSnapshot(shared, pki, at('b')), sharing])
+})
+
+test('if the source cannot take its snapshot, the others fail too', async () => {
+  const failing = sleep(200).then(() => Promise.reject(new Error('damaged')))
+  failing.catch(() => {})
+
+  const [sharing, fetching] = [shareSnapshot(shared, pki, 1, failing), fetchSnapshot(shared, pki, at('b'))]
+
+  await expect(fetching).rejects.toThrow('socket hang up')
+  await sharing
+})
+
+test('the source stops listening if a master never asks', async () => {
+  await shareSnapshot(shared, pki, 2, Promise.resolve(at('source')), 50)
+
+  await expect(fetchSnapshot(shared, pki, at('b'), 0)).rejects.toThrow('ECONNREFUSED')
+})
