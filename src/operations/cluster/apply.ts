@@ -1,5 +1,5 @@
 import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
-import { warn } from '../../base/events.ts'
+import { asStep, warn } from '../../base/events.ts'
 import { isChartStep } from '../../core/steps.ts'
 import { destinationOf } from '../../spec/backups.ts'
 import { ignoreUnreadable } from '../../state/backups/backup.ts'
@@ -69,7 +69,11 @@ export async function applyCluster(
 ): Promise<Applied> {
   return withOperationLock(operation, cluster, async (lock) => {
     for (let attempt = 1; ; attempt++) {
-      const plan = await planCluster(operation, cluster, options)
+      const planNow = (): Promise<Plan> => planCluster(operation, cluster, options)
+      // A change has reported its preflight checks, and planning takes as long again.
+      const plan = await (options.former
+        ? asStep(operation.report, 'plan', 'Plan the steps', planNow)
+        : planNow())
       throwOnProblems(plan.problems, `The spec of ${cluster} has errors`)
       const ofCharts = plan.charts?.losses ?? []
       if (!options.deletesData) refuseLosses(cluster, ofCharts, 'Nothing was changed.')

@@ -1,3 +1,4 @@
+import { asStep } from '../../base/events.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
@@ -41,7 +42,9 @@ export async function changeCluster(
   }
   if (!apply) return planCluster(operation, cluster, asked)
   const former = await withOperationLock(operation, cluster, async () => {
-    const plan = await planCluster(operation, cluster, { ...asked, errorsOnly: true })
+    const plan = await asStep(operation.report, 'preflight', 'Run preflight checks', () =>
+      planCluster(operation, cluster, { ...asked, errorsOnly: true }),
+    )
     const { problems, declared } = plan
     throwOnProblems(problems, `${cluster} cannot be changed like this`)
     await beforeChange?.(plan)

@@ -1,4 +1,5 @@
 import { HoldfastError } from '../../base/errors.ts'
+import { asStep } from '../../base/events.ts'
 import { splitBrainProblems } from '../../control-plane/kubeadm/checks/split-brain.ts'
 import { readSpecCache, writeSpecCache } from '../../control-plane/kubeadm/host/revision.ts'
 import { clientProblems } from '../../control-plane/kubeadm/preflight/api-clients.ts'
@@ -40,7 +41,9 @@ export async function convertCluster(
   const { store } = operation
   const write = (record: Conversion): Promise<unknown> =>
     store.put(keys.conversion(cluster), conversionFormat.write(record))
-  const asPresent = await readCurrentRoles(operation, cluster)
+  const asPresent = await asStep(operation.report, 'roles', `Connect to the hosts of ${cluster}`, () =>
+    readCurrentRoles(operation, cluster),
+  )
   const applied = await changeCluster(operation, cluster, (declaration) => change(asPresent(declaration)), {
     ...options,
     ...(choosesRoles && roleChange),
