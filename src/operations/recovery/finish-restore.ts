@@ -44,7 +44,7 @@ export async function finishRestore(
       if (!restored.isCurrent) await admitNewMachines(operation, cluster, api)
     }),
   )
-  // The other seats join one at a time, and each receives a full snapshot.
+  // Masters that did not get the data join one at a time, and each receives a full snapshot.
   const waitMs = 2 * timeLimitMs(restored.sizeBytes)
   if (!isHeld) await validateCluster(operation, cluster, { waitMs, mustPass: true, asApplied: true })
   await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
