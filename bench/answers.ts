@@ -18,7 +18,7 @@ export const answers: Measurement = {
     const kubectl = timed('`kubectl get nodes`', [await cachedKubectl(resolveHome()), 'get', 'nodes'])
     const ours = [
       timed('`get machines`', [holdfast, 'get', 'machines', bench.cluster], 4),
-      timed('`validate --quick`', [holdfast, 'validate', 'cluster', bench.cluster, '--quick']),
+      timed('`validate --quick`', [holdfast, 'validate', 'cluster', bench.cluster, '--quick'], 4),
     ]
     // The first round fills the caches.
     for (let round = 0; round <= bench.rounds; round += 1)

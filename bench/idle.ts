@@ -6,7 +6,6 @@ import { busiest, eventsProgram, secondsByProgram, workloadsProgram } from './pr
 
 /** A new cluster takes its first backup after a minute, and its agents poll more often at first. */
 const settleMs = 80_000
-const atMost = 1.15
 
 /** Percent of one core. kubeadm's cluster has neither of the last two, so they are not part of the first. */
 type Usage = Record<'cluster' | 'events' | 'addons', number>
@@ -32,7 +31,7 @@ const share = (name: string, rounds: readonly Usage[], part: keyof Usage = 'clus
   judged: 'median',
 })
 
-const compared = (ours: Figure, theirs: Figure): Figure[] => [
+const compared = (ours: Figure, theirs: Figure, atMost: number): Figure[] => [
   ours,
   theirs,
   ratio('ratio of the medians', ours.values, theirs.values, atMost),
@@ -61,7 +60,7 @@ export const idle: Measurement = {
       ours.push(await idleUsage(bench, 'Holdfast'))
     }
     return [
-      ...compared(share('Holdfast', ours), share('kubeadm', theirs)),
+      ...compared(share('Holdfast', ours), share('kubeadm', theirs), 1.1),
       share('kubeadm with Holdfast’s containerd settings', tuned),
       share('in addition: the events etcd', ours, 'events'),
       share('in addition: add-ons', ours, 'addons'),
@@ -88,7 +87,7 @@ export const idleConverted: Measurement = {
         await systemctl('stop')
         theirs.push(await idleUsage(bench, 'without Holdfast'))
       }
-      return compared(share('with Holdfast', ours), share('without Holdfast', theirs))
+      return compared(share('with Holdfast', ours), share('without Holdfast', theirs), 1.15)
     })
   },
 }

@@ -89,7 +89,7 @@ function figuresOf(upSeconds: number, [small, large]: [Sample, Sample]): Figure[
     ratio(
       'backup of 1 GB, relative to `snapshot save` plus `snapshot restore`',
       large.backupSeconds / (large.saveSeconds + large.etcdutlSeconds),
-      3,
+      1.7,
     ),
     ...[small, large].map((one) =>
       ratio(

@@ -6,6 +6,7 @@ import { parseArgs } from 'node:util'
 import { isErrno, messageOf } from '../src/base/errors.ts'
 import { agent } from './agent.ts'
 import { answers } from './answers.ts'
+import { backupSize } from './backup-size.ts'
 import { bringUp } from './bring-up.ts'
 import { changes, components } from './changes.ts'
 import { conversion } from './conversion.ts'
@@ -61,6 +62,7 @@ const measurements: readonly Measurement[] = [
   upgrade,
   largeCluster,
   largeBackups,
+  backupSize,
   findBackup,
   conversion,
   idleConverted,

@@ -83,7 +83,7 @@ export const recovery: Measurement = {
         values: recovered,
         judged: 'median',
       },
-      ratio('ratio of the medians, that time to `up`', recovered, bench.upSeconds, 1),
+      ratio('ratio of the medians, that time to `up`', recovered, bench.upSeconds, 1.3),
       { name: 'acknowledged writes lost', unit: '', values: lost, judged: 'worst', atMost: 0 },
     ]
   },

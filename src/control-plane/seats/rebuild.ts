@@ -52,7 +52,8 @@ export async function nextGeneration(
 }
 
 /**
- * No master gets the new data in place until all but the sources have stopped their old members.
+ * No master gets the new data in place until all have moved their old data aside. Otherwise, an interruption could leave
+ * both generations with quorum.
  * @param checked the etcd clusters whose old members must have no writes that the new data lacks
  */
 async function activate(
@@ -68,11 +69,12 @@ async function activate(
     const seats = Object.fromEntries(own.map(({ etcd, seat }) => [etcd, seat]))
     return runTask(left.cloud, master, 'advance', { ...generations, seats, keepsDrafts })
   }
-  const others = left.masters.filter((master) => !founded.some(([source]) => isOn(master, source)))
-  // The first check spares a cluster that works again. The second reads the final logs of the other masters.
-  await refuseOutdatedPlan(left, checked)
-  await Promise.all(others.map((master) => advance(master, true)))
-  await refuseOutdatedPlan(left, checked)
+  const isSource = (master: Machine): boolean => founded.some(([source]) => isOn(master, source))
+  for (const some of [left.masters.filter((master) => !isSource(master)), left.masters.filter(isSource)]) {
+    // The first check spares a cluster that works again. The second reads the final logs of the other masters.
+    await refuseOutdatedPlan(left, checked)
+    await Promise.all(some.map((master) => advance(master, true)))
+  }
   await Promise.all(left.masters.map((master) => advance(master, false)))
 }
 

@@ -57,11 +57,10 @@ export function decideRecovery<C extends Copy>(left: RemainingEtcd<C>, chosen?: 
   const { etcd, genesis, voters, answering, quorum, stopped = [] } = left
   const copies = rankCopies(left.copies)
   const [best] = copies
-  const inPlace = copies.filter(
-    ({ kind, generation }) => kind === 'member' && generation === best?.generation,
-  )
-  // With too few members in place, that generation could never elect a leader.
-  const isViable = quorum || hasQuorum(best?.founders ?? 1, inPlace.length)
+  const members = copies.filter(({ kind }) => kind === 'member')
+  const inPlace = members.filter(({ generation }) => generation === best?.generation).length
+  // With too few members in place, that generation could never elect a leader. A quorum may be the old generation's.
+  const isViable = hasQuorum(best?.founders ?? 1, inPlace) || (quorum && inPlace === members.length)
   if (best?.kind === 'member' && best.generation > genesis.generation && isViable) {
     return {
       do: 'finish',

@@ -187,7 +187,13 @@ function hostOf(cluster: SimulatedCluster, machine: Booted) {
     backup: () => backUp(cluster),
     prepare,
     'prepare-together': prepare,
-    advance: ({ main, seats, keepsDrafts }) => advance(volume, main, seats.main === seat, keepsDrafts),
+    advance({ main, seats, keepsDrafts }) {
+      const old = [...mastersOf(cluster)].filter(
+        (one) => cluster.volumes.get(seatOf(one)).current?.generation < main,
+      )
+      if (!keepsDrafts) expect(old, 'masters with old data while the new data is activated').toEqual([])
+      advance(volume, main, seats.main === seat, keepsDrafts)
+    },
     'renew-kubelet': () => {},
     'token-keys': () => {},
   }
