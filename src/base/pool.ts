@@ -28,3 +28,34 @@ export async function mapLimit<T, R>(
   if (errors.length > 0) throw errors[0]
   return results
 }
+
+/**
+ * Runs `limit` actions at a time, but delays none for more than `maxDelayMs`. Quick requests then share a few
+ * connections, and one that hangs does not hold up the rest.
+ */
+export function softLimit(limit: number, maxDelayMs: number): <T>(action: () => Promise<T>) => Promise<T> {
+  const waiting = new Set<() => void>()
+  let running = 0
+  const turn = (): Promise<void> =>
+    new Promise((resolve) => {
+      const timer = setTimeout(start, maxDelayMs)
+      function start(): void {
+        clearTimeout(timer)
+        waiting.delete(start)
+        running += 1
+        resolve()
+      }
+      if (running < limit) start()
+      else waiting.add(start)
+    })
+  return async (action) => {
+    await turn()
+    try {
+      return await action()
+    } finally {
+      running -= 1
+      const [next] = waiting
+      next?.()
+    }
+  }
+}

@@ -1,6 +1,6 @@
 import { setImmediate as settle } from 'node:timers/promises'
-import { expect, test } from 'vitest'
-import { mapLimit } from '../../src/base/pool.ts'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { mapLimit, softLimit } from '../../src/base/pool.ts'
 
 function poolOf(count, limit) {
   const jobs = Array.from({ length: count }, () => Promise.withResolvers())
@@ -38,4 +38,32 @@ test('after a failure nothing new starts, and the first error waits for what is 
   jobs[0].reject('second')
   expect(await outcome).toBe('first')
   expect(started).toEqual([0, 1, 2])
+})
+
+test('a soft limit starts the next action when one ends or fails, and all of them after the delay', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+  onTestFinished(() => vi.useRealTimers())
+  const inTurn = softLimit(2, 300)
+  const jobs = Array.from({ length: 6 }, () => Promise.withResolvers())
+  const started = []
+  const results = Promise.allSettled(jobs.map((job, at) => inTurn(() => started.push(at) && job.promise)))
+  await settle()
+  expect(started).toEqual([0, 1])
+
+  jobs[1].reject(new Error('refused'))
+  await settle()
+  expect(started).toEqual([0, 1, 2])
+
+  await vi.advanceTimersByTimeAsync(300)
+  expect(started).toEqual([0, 1, 2, 3, 4, 5])
+  for (const job of jobs) job.resolve('done')
+  expect((await results).map(({ value }) => value)).toEqual([
+    'done',
+    undefined,
+    'done',
+    'done',
+    'done',
+    'done',
+  ])
+  expect(vi.getTimerCount()).toBe(0)
 })

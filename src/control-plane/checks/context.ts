@@ -1,4 +1,5 @@
 import { ports } from '../../base/constants.ts'
+import { softLimit } from '../../base/pool.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import type { EndpointTarget, Inventory, Machine } from '../../core/inventory.ts'
 import type { Genesis } from '../../core/quorum/records.ts'
@@ -14,6 +15,8 @@ import type { Heartbeat } from '../../state/store/heartbeats.ts'
 
 const directTimeoutMs = 2_000
 const proxiedTimeoutMs = 10_000
+/** A TLS handshake costs more than most of the checks' requests, so they share a few connections. */
+const connections = { count: 2, maxDelayMs: 300 }
 
 export interface CheckSubject {
   cloud: Cloud
@@ -138,8 +141,11 @@ export function createCheckContext({
     if (!endpoint) throw new Error('the endpoint does not exist yet')
     return apiAt(`https://${endpoint.address}:${endpoint.port}`, endpoint.certificateName)
   }
+  const inTurn = softLimit(connections.count, connections.maxDelayMs)
+  const read = <T>(key: string, ask: (client: KubeApi) => Promise<T>): Promise<T> =>
+    once(key, () => api().then((client) => inTurn(() => ask(client))))
   const items = <T>(path: string) =>
-    once(path, async () => (await (await api()).list<T>(fromCache(path))).items)
+    read(path, async (client) => (await client.list<T>(fromCache(path))).items)
 
   const view = async (name: EtcdName): Promise<EtcdView<Machine>> => {
     const masters = (await inventory()).machines.filter(
@@ -159,7 +165,7 @@ export function createCheckContext({
     },
     sawFounding: () => sawFounding,
     backups,
-    readyz: () => once('readyz', async () => (await api()).rawGet('/readyz', { timeoutMs: answerTimeoutMs })),
+    readyz: () => read('readyz', (client) => client.rawGet('/readyz', { timeoutMs: answerTimeoutMs })),
     readyzOf: ({ id, address }) =>
       once(`readyz of ${id}`, () =>
         apiAt(`https://${address}:${ports.apiserver}`).rawGet(`/readyz?${healthExclusions}`),
@@ -167,18 +173,18 @@ export function createCheckContext({
     objects: items,
     nodes: () => items<Node>('/api/v1/nodes'),
     kubeletHealth: (node) =>
-      once(`kubelet of ${node}`, async () => (await api()).rawGet(`/api/v1/nodes/${node}/proxy/healthz`)),
+      read(`kubelet of ${node}`, (client) => client.rawGet(`/api/v1/nodes/${node}/proxy/healthz`)),
     kubeletStats: kubeletStatsWith(api),
     dryRun: dryRunWith(api),
     systemPods: () => items<Pod>('/api/v1/namespaces/kube-system/pods'),
     coredns: () =>
-      once('coredns', async () =>
-        (await api()).tryGet<Deployment>('/apis/apps/v1/namespaces/kube-system/deployments/coredns'),
+      read('coredns', (client) =>
+        client.tryGet<Deployment>('/apis/apps/v1/namespaces/kube-system/deployments/coredns'),
       ),
     installedVersion: () =>
-      once('installed version', async () => {
+      read('installed version', async (client) => {
         const path = '/api/v1/namespaces/kube-system/configmaps/holdfast'
-        const marker = await (await api()).tryGet<ConfigMap>(path)
+        const marker = await client.tryGet<ConfigMap>(path)
         return marker?.data?.['phases']?.split('/')[0]
       }),
     etcd: (name) => once(`etcd ${name}`, () => view(name)),

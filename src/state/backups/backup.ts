@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../base/errors.ts'
 import { refuseNewer } from '../../base/format.ts'
+import { byCodePoints } from '../../base/order.ts'
 import { isObject } from '../../base/shape.ts'
 import { ETCD_NAMES, type EtcdName, type Retention } from '../../spec/types.ts'
 
@@ -197,4 +198,4 @@ export const backupId = (etcd: EtcdName, at: Date): string =>
 
 /** Newest first. */
 export const byAge = (one: Pick<Backup, 'takenAt'>, other: Pick<Backup, 'takenAt'>): number =>
-  other.takenAt.localeCompare(one.takenAt)
+  byCodePoints(other.takenAt, one.takenAt)

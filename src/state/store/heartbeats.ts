@@ -1,4 +1,5 @@
 import { type Format, isTooNew, jsonFormat } from '../../base/format.ts'
+import { byCodePoints } from '../../base/order.ts'
 import { printable } from '../../base/printable.ts'
 import { isObject, ShapeError, string } from '../../base/shape.ts'
 import type { EtcdName } from '../../spec/types.ts'
@@ -60,7 +61,7 @@ export function repairsIn(
 ): Map<string, string> {
   const parts = heartbeats
     .flatMap((heartbeat) => heartbeat ?? [])
-    .sort((one, other) => one.at.localeCompare(other.at))
+    .sort((one, other) => byCodePoints(one.at, other.at))
     .flatMap(({ waiting }) => Object.entries(waiting))
   return new Map(
     parts.flatMap(([part, words]) =>

@@ -156,7 +156,13 @@ test('after GitOps has recreated the namespace with an empty volume, the offered
   expect(await volume()).toBe(empty)
 
   const offered = (form: RegExp) => defined(form.exec(refused.err)?.[1], `offer of ${form}`)
-  await mustRestore(offered(/backup restore ([\w-]+)/), '--volumes', offered(/--volumes ([\w-]+)/))
+  // That backup may still have the webhook of the previous case.
+  await mustRestore(
+    offered(/backup restore ([\w-]+)/),
+    '--volumes',
+    offered(/--volumes ([\w-]+)/),
+    '--no-cluster-objects',
+  )
 
   expect(await rows()).toBe(written)
   expect(await bin()).toMatchObject([{ name: empty }])
