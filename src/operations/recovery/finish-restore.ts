@@ -15,6 +15,7 @@ import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { validateCluster } from '../cluster/validate.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
+import { releaseStaleLeases } from './release-leases.ts'
 
 const askEveryMs = 200
 const etcdTimeoutMs = 10_000
@@ -44,9 +45,12 @@ export async function finishRestore(
       if (!restored.isCurrent) await admitNewMachines(operation, cluster, api)
     }),
   )
+  // This only saves time, and a webhook may delay or refuse it.
+  const releasing = withAdminApi(cluster, releaseStaleLeases).catch(() => {})
   // Masters that did not get the data join one at a time, and each receives a full snapshot.
   const waitMs = 2 * timeLimitMs(restored.sizeBytes)
   if (!isHeld) await validateCluster(operation, cluster, { waitMs, mustPass: true, asApplied: true })
+  await releasing
   await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
     if (!isHeld) await untilWebhooksRun(operation, api)
     await endExemption(api)

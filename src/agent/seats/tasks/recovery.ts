@@ -119,7 +119,7 @@ export function prepareGeneration(cloud: InstanceProvider, request: PrepareReque
 async function provideSnapshot({ etcd, from }: PrepareRequest, file: string): Promise<string> {
   if ('snapshot' in from) return from.snapshot
   if ('folder' in from) {
-    await stopEtcd(etcd)
+    await stopEtcd(etcd, { kill: true })
     await snapshotOf(from.folder, file)
   } else await fetchSnapshot(from, await memberPki(), file)
   return file
@@ -281,7 +281,7 @@ export async function advance(
       if (generation === undefined || !(await isMounted(mountPoint(etcd)))) continue
       const disk = await observeDisk(etcd, `of etcd ${etcd}`)
       if (disk.kind === 'stamped' && disk.stamp.generation < generation) {
-        await stopEtcd(etcd)
+        await stopEtcd(etcd, { kill: true })
         await setAside(etcd, disk.stamp)
       }
       if (keepsDrafts) continue
