@@ -1,4 +1,4 @@
-import { open, readdir, readFile } from 'node:fs/promises'
+import { open, readdir } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { HoldfastError, isErrno, messageOf } from '../../base/errors.ts'
 import { type EtcdId, idFromWire } from './ids.ts'
@@ -114,7 +114,7 @@ async function readLog(
   const files = names.filter((name) => name.endsWith('.wal')).sort()
   let newest: LogFile | undefined
   for (const name of files.reverse()) {
-    const found = parseLog(join(folder, name), await readFile(join(folder, name)))
+    const found = parseLog(join(folder, name), await readUsedPart(join(folder, name)))
     const last = newest?.last ?? found.last
     const state = newest?.state ?? found.state
     newest = { ...(newest ?? found), ...(last ? { last } : {}), ...(state ? { state } : {}) }
@@ -123,16 +123,42 @@ async function readLog(
   return newest
 }
 
+function frameAt(bytes: Buffer, at: number): { length: number; padding: number } {
+  const head = bytes.readBigUInt64LE(at)
+  return {
+    length: Number(head & 0x00ff_ffff_ffff_ffffn),
+    padding: head >> 63n ? Number((head >> 56n) & 7n) : 0,
+  }
+}
+
+/** A file is preallocated with 64 MB of zeros, so this stops reading soon after its last record. */
+async function readUsedPart(path: string): Promise<Buffer> {
+  const file = await open(path)
+  try {
+    const bytes = Buffer.allocUnsafe((await file.stat()).size)
+    for (let [read, next] = [0, 0]; ; ) {
+      const { bytesRead } = await file.read(bytes, read, Math.min(2 ** 20, bytes.length - read), read)
+      read += bytesRead
+      while (next + headBytes <= read) {
+        const { length, padding } = frameAt(bytes, next)
+        if (length === 0) return bytes.subarray(0, read)
+        next += headBytes + length + padding
+      }
+      if (bytesRead === 0) return bytes.subarray(0, read)
+    }
+  } finally {
+    await file.close()
+  }
+}
+
 /**
- * Reads up to the first incomplete record. Files are preallocated, so zeros follow the last record.
+ * Reads up to the first incomplete record. Zeros follow the last record.
  * @see etcd server/storage/wal/decoder.go
  */
 function parseLog(path: string, bytes: Buffer): LogFile {
   const log: LogFile = { path, end: 0, checksum: 0 }
   while (log.end + headBytes <= bytes.length) {
-    const head = bytes.readBigUInt64LE(log.end)
-    const length = Number(head & 0x00ff_ffff_ffff_ffffn)
-    const padding = head >> 63n ? Number((head >> 56n) & 7n) : 0
+    const { length, padding } = frameAt(bytes, log.end)
     const start = log.end + headBytes
     if (length === 0 || start + length + padding > bytes.length) break
     const record = parseMessage(bytes.subarray(start, start + length))

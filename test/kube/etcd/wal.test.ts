@@ -2,7 +2,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import { commitWholeLog, readLogEnd, readLogOwner } from '../../../src/kube/etcd/wal.ts'
+import { bytesField, numberField } from '../../../src/kube/etcd/protobuf.ts'
+import { commitWholeLog, crc32c, readLogEnd, readLogOwner } from '../../../src/kube/etcd/wal.ts'
 import { mutationsOf, resultOf } from '../../mutations.ts'
 
 /** What etcd 3.7 wrote for its start and three writes, without the zeros that follow. */
@@ -107,4 +108,20 @@ test('a record of one endless number is abandoned immediately', async () => {
   store(Buffer.concat([log, head, Buffer.alloc(2 ** 22, 0xff)]))
 
   expect(await readLogEnd(dataDir)).toEqual(end)
+})
+
+test('records of several megabytes are read to their end, even if they hold only zeros', async () => {
+  const records = []
+  for (let [index, checksum] = [1, 0]; index <= 3; index++) {
+    const data = Buffer.concat([numberField(2, 4), numberField(3, index), bytesField(4, Buffer.alloc(2.5e6))])
+    checksum = crc32c(data, checksum)
+    const record = Buffer.concat([numberField(1, 2), numberField(2, checksum), bytesField(3, data)])
+    const head = Buffer.alloc(8)
+    head.writeUInt32LE(record.length)
+    records.push(head, record)
+  }
+
+  store(Buffer.concat([...records, Buffer.alloc(5e6)]))
+
+  expect(await readLogEnd(dataDir)).toEqual({ term: 4, index: 3 })
 })

@@ -3,6 +3,7 @@ import { createReadStream, createWriteStream } from 'node:fs'
 import { createServer } from 'node:https'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { constants, createZstdCompress, createZstdDecompress } from 'node:zlib'
 import { ports } from '../../../base/constants.ts'
 import { ConnectionError, sendRequest } from '../../../base/system/http.ts'
 import { retry } from '../../../base/until.ts'
@@ -25,8 +26,11 @@ export interface SharedSnapshot {
 }
 
 /** The tasks start at the same time on all masters. */
-const connectWithinMs = 20_000
+const connectWithinMs = 10_000
 const stalledMs = 60_000
+/** TLS costs Node more than the fastest compression. */
+const params = { [constants.ZSTD_c_compressionLevel]: 1 }
+const chunkSize = 2 ** 20
 
 /**
  * Serves the file, once it is ready, until that many masters have requested it or the rest are late. A master that gets
@@ -44,7 +48,11 @@ export async function shareSnapshot(
   const server = createServer({ ...pki, requestCert: true }, (request, response) => {
     if (request.url !== `/${id}`) return void response.writeHead(404).end()
     const send = (path: string): Promise<void> =>
-      pipeline(createReadStream(path), response.setTimeout(stalledMs))
+      pipeline(
+        createReadStream(path, { highWaterMark: chunkSize }),
+        createZstdCompress({ chunkSize, params }),
+        response.setTimeout(stalledMs),
+      )
     if (sent.push(file.then(send).catch(() => response.destroy())) === masters) allConnected.abort()
   })
   try {
@@ -73,5 +81,5 @@ export async function fetchSnapshot(
     response.destroy()
     throw new Error(`${address} is not sharing this snapshot (status ${response.statusCode})`)
   }
-  await pipeline(response, createWriteStream(file, { mode: 0o600 }))
+  await pipeline(response, createZstdDecompress({ chunkSize }), createWriteStream(file, { mode: 0o600 }))
 }
