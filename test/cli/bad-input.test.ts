@@ -58,7 +58,11 @@ describe('bad input: a clear error, the right exit code, nothing changed', () =>
       },
     })
 
-    const said = ran.err.replaceAll(cli.home, 'HOME').replaceAll(cli.cwd, 'DIR')
+    // Progress lines depend on time.
+    const said = ran.err
+      .replaceAll(/^ +\d+\.\ds {2}(✓ )?Examine .*\n/gm, '')
+      .replaceAll(cli.home, 'HOME')
+      .replaceAll(cli.cwd, 'DIR')
     if (updating) told.push(`${heading(bad)}${said}`)
     else expect(said).toBe(expected(bad))
     expect(ran.code).toBe(bad.code)

@@ -97,7 +97,7 @@ test('one master becomes three, although the command is killed, and clients of t
 
   let other: Promise<Said> | undefined
   const { code, said } = await start(words, (line) => {
-    if (line.includes('✓')) other ??= runAt(theirs, convertTo('a'))
+    if (line.includes('✓ Plan the steps')) other ??= runAt(theirs, convertTo('a'))
   })
   expect(code, said).toBe(0)
   expect(await other).toMatchObject({

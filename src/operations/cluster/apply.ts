@@ -70,7 +70,7 @@ export async function applyCluster(
   return withOperationLock(operation, cluster, async (lock) => {
     for (let attempt = 1; ; attempt++) {
       const planNow = (): Promise<Plan> => planCluster(operation, cluster, options)
-      // A change has reported its preflight checks, and planning takes as long again.
+      // A change has already shown progress while it examined the cluster, and this takes as long.
       const plan = await (options.former
         ? asStep(operation.report, 'plan', 'Plan the steps', planNow)
         : planNow())

@@ -42,7 +42,7 @@ export async function changeCluster(
   }
   if (!apply) return planCluster(operation, cluster, asked)
   const former = await withOperationLock(operation, cluster, async () => {
-    const plan = await asStep(operation.report, 'preflight', 'Run preflight checks', () =>
+    const plan = await asStep(operation.report, 'examine', `Examine ${cluster}`, () =>
       planCluster(operation, cluster, { ...asked, errorsOnly: true }),
     )
     const { problems, declared } = plan

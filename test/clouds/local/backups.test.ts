@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { chown, mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -49,7 +50,7 @@ afterEach(() => bench.close())
 
 async function snapshot(megabytes: number): Promise<{ backup: Backup; file: string }> {
   const file = join(bench.home.dir, 'snapshot.db')
-  await writeFile(file, Buffer.alloc(megabytes * 2 ** 20 + 7, 'etcd'))
+  await writeFile(file, randomBytes(megabytes * 2 ** 20 + 7))
   const backup = sampleBackup(new Date('2026-12-17T19:00:00Z'), {
     cluster: 'c',
     sizeBytes: megabytes * 2 ** 20 + 7,
