@@ -20,6 +20,13 @@ test('a master whose disk is full of backups thins them out, says so, and takes 
   const file = await bed.declare(spec)
   await run(['create', '-f', file, '--accept-new-host-keys'])
   await run(['update', 'cluster', 'farm', '--yes'])
+  // Without data that does not compress, deleting backups would free too little.
+  for (let index = 0; index < 10; index++)
+    await sh(
+      master,
+      'head -c 900000 /dev/urandom | kubectl --kubeconfig /etc/kubernetes/admin.conf create configmap "$1" --from-file=data=/dev/stdin',
+      `random-${index}`,
+    )
   await sh(
     master,
     'systemctl stop holdfast-agent; mkdir -p "$1"; mount -t tmpfs -o size=64m tmpfs "$1"',
@@ -44,10 +51,10 @@ test('a master whose disk is full of backups thins them out, says so, and takes 
   await eventually(
     'it says what it has deleted',
     180_000,
-    async () => expect(await run(['events', 'farm'])).toMatch(new RegExp(`BackupsEvicted.*${ids[1]}`)),
+    async () => expect(await run(['events', 'farm'])).toMatch(new RegExp(`BackupsEvicted.*${ids[2]}`)),
     5_000,
   )
   const left = JSON.parse(await run(['backup', 'list', 'farm', '--output=json'])).map(({ id }) => id)
-  expect(left).not.toContain(ids[1])
+  expect(left).not.toContain(ids[2])
   expect(left[1]).toBe(ids[3])
 })
