@@ -97,7 +97,7 @@ async function prepareFrom(
   return [await runTask(left.cloud, source, 'prepare', { ...requestFor(source), from })]
 }
 
-const seatOf = ({ seats }: Seats, { id }: Machine): SeatRecord | undefined =>
+export const seatOf = ({ seats }: Seats, { id }: Machine): SeatRecord | undefined =>
   seats.find(({ machine }) => machine === id)
 
 /** The other masters that stay, and have the source's version and a recent agent. */
@@ -111,8 +111,7 @@ async function fellowFounders(left: Seats, source: Machine): Promise<Machine[]> 
       () => false,
     )
   }
-  const able = await Promise.all(
-    left.masters.map(async (master) => ((await canFound(master)) ? [master] : [])),
-  )
-  return able.flat().includes(source) ? able.flat().filter((master) => master !== source) : []
+  const results = await Promise.all(left.masters.map(canFound))
+  const able = left.masters.filter((_, at) => results[at])
+  return able.includes(source) ? able.filter((master) => master !== source) : []
 }

@@ -9,7 +9,7 @@ import { changeRecord } from '../../state/store/store.ts'
 import type { LostEtcd, RebuildContext } from '../control-plane.ts'
 import { refuseOutdatedPlan, withCopiedSource } from './copies.ts'
 import { runTask } from './machine-task.ts'
-import { type Founders, prepare, type Seats } from './prepare.ts'
+import { type Founders, prepare, type Seats, seatOf } from './prepare.ts'
 
 /**
  * No agent runs until every reachable disk has the next generation or no data at all. Otherwise, members of the old
@@ -62,8 +62,7 @@ async function activate(
   checked: readonly LostEtcd[],
 ): Promise<void> {
   const generations = Object.fromEntries(founded.map(([{ etcd, generation }]) => [etcd, generation]))
-  const isOn = ({ id }: Machine, { seat }: Stamp): boolean =>
-    left.seats.some((one) => one.seat === seat && one.machine === id)
+  const isOn = (master: Machine, { seat }: Stamp): boolean => seatOf(left, master)?.seat === seat
   const advance = (master: Machine, keepsDrafts: boolean): Promise<void> => {
     const own = founded.map((stamps) => stamps.find((stamp) => isOn(master, stamp)) ?? stamps[0])
     const seats = Object.fromEntries(own.map(({ etcd, seat }) => [etcd, seat]))

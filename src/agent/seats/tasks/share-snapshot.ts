@@ -14,7 +14,7 @@ import { maxTaskMs } from '../../tasks/protocol.ts'
  * port: masters can reach each other there, and the agent that normally listens on it is paused.
  */
 
-/** An etcd member's credentials, in PEM. Whoever has a certificate from this CA can read etcd anyway. */
+/** An etcd member's credentials, in PEM. Any certificate from this CA already grants access to etcd. */
 type Pki = Record<'ca' | 'cert' | 'key', string>
 
 export interface SharedSnapshot {
