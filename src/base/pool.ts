@@ -31,14 +31,21 @@ export async function mapLimit<T, R>(
 
 /**
  * Runs `limit` actions at a time, but delays none for more than `maxDelayMs`. Quick requests then share a few
- * connections, and one that hangs does not hold up the rest.
+ * connections, and one that hangs does not hold up the rest. Only the time that this process is idle counts as a delay,
+ * because more connections would not help a busy one.
  */
 export function softLimit(limit: number, maxDelayMs: number): <T>(action: () => Promise<T>) => Promise<T> {
   const waiting = new Set<() => void>()
   let running = 0
   const turn = (): Promise<void> =>
     new Promise((resolve) => {
-      const timer = setTimeout(start, maxDelayMs)
+      const deadline = performance.nodeTiming.idleTime + maxDelayMs
+      let timer = setTimeout(startIfLate, maxDelayMs)
+      function startIfLate(): void {
+        const leftMs = deadline - performance.nodeTiming.idleTime
+        if (leftMs > 0) timer = setTimeout(startIfLate, leftMs)
+        else start()
+      }
       function start(): void {
         clearTimeout(timer)
         waiting.delete(start)

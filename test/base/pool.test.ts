@@ -43,6 +43,8 @@ test('after a failure nothing new starts, and the first error waits for what is 
 test('a soft limit starts the next action when one ends or fails, and all of them after the delay', async () => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
   onTestFinished(() => vi.useRealTimers())
+  const idleTime = vi.spyOn(performance, 'nodeTiming', 'get').mockReturnValue({ idleTime: 0 })
+  onTestFinished(() => idleTime.mockRestore())
   const inTurn = softLimit(2, 300)
   const jobs = Array.from({ length: 6 }, () => Promise.withResolvers())
   const started = []
@@ -54,6 +56,10 @@ test('a soft limit starts the next action when one ends or fails, and all of the
   await settle()
   expect(started).toEqual([0, 1, 2])
 
+  await vi.advanceTimersByTimeAsync(300)
+  expect(started, 'while the process was busy').toEqual([0, 1, 2])
+
+  idleTime.mockReturnValue({ idleTime: 300 })
   await vi.advanceTimersByTimeAsync(300)
   expect(started).toEqual([0, 1, 2, 3, 4, 5])
   for (const job of jobs) job.resolve('done')

@@ -1,6 +1,11 @@
 import { expect, test } from 'vitest'
 import { decisiveLine } from '../../src/agent/settings/log-tail.ts'
-import { checkSystemComponents, describeErrors, podErrors } from '../../src/operations/diagnosis/check.ts'
+import {
+  checkSystemComponents,
+  describeErrors,
+  podErrors,
+  systemPods,
+} from '../../src/operations/diagnosis/check.ts'
 import { symptomOf } from '../../src/operations/diagnosis/pods.ts'
 import { redactor } from '../../src/operations/support/redact.ts'
 import { openMemoryStore } from '../../src/state/store/memory.ts'
@@ -45,8 +50,10 @@ async function diagnose(pods, log: string | Error, checks = []) {
       return log instanceof Error ? Promise.reject(log) : log
     },
   }
+  const objects = async (path: string) => (await api.list(path)).items
+  const listed = await systemPods({ declaration: declare(), objects } as never)
   return {
-    text: describeErrors(await podErrors(api as never, [], checks, redactor(['open-sesame']))),
+    text: describeErrors(await podErrors(api as never, listed, checks, redactor(['open-sesame']))),
     requests,
   }
 }
@@ -158,7 +165,7 @@ test('without the API, errors come from the masters, except for recovered and st
     { store: openMemoryStore() } as never,
     { name: 'try', declaration: declare(), cloud: { host } } as never,
     [failed('api')],
-    { machines } as never,
+    { inventory: { machines } } as never,
   )
 
   expect(ok).toBe(true)
@@ -178,7 +185,7 @@ test('no log line is shown if the secrets to redact cannot be read', async () =>
     { store: { get: denied, list: denied } } as never,
     { name: 'try', declaration: declare(), cloud: { host: async () => hostWith(masterOutputs()) } } as never,
     [failed('api')],
-    { machines: [{ id: 'a', role: 'master', state: 'running' }] } as never,
+    { inventory: { machines: [{ id: 'a', role: 'master', state: 'running' }] } } as never,
   )
 
   expect(results[0].reason).toContain('kubelet on a')

@@ -64,10 +64,9 @@ export async function viewEtcd<Master extends EtcdMaster>(
   const statuses = await Promise.all(
     masters.map(async (machine) => {
       const client = clients.of(machine, etcd)
-      const [status, list] = await Promise.all([
-        client.status().catch(() => undefined),
-        client.memberList({ linearizable: true }).catch(() => undefined),
-      ])
+      // One after the other, so that they share a connection.
+      const status = await client.status().catch(() => undefined)
+      const list = status && (await client.memberList({ linearizable: true }).catch(() => undefined))
       return { machine, status, serves: list !== undefined, list }
     }),
   )

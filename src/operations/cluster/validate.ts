@@ -1,8 +1,8 @@
 import type { CheckResult, ExtraChecks, Waiting } from '../../control-plane/checks/check.ts'
 import { withLockoutNamed } from '../../control-plane/checks/lockout.ts'
-import type { Inventory } from '../../core/inventory.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
 import { refuseDeleted } from '../../state/declared.ts'
+import type { Seen } from '../diagnosis/check.ts'
 import type { Diagnosed } from '../diagnosis/diagnose.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { refuseNewerRecords } from '../records.ts'
@@ -57,10 +57,16 @@ export async function validateCluster(
     isQuick: options.isQuick,
   }
   const check = (limit: Waiting) => controlPlane.check({ ...scope, waiting: limit })
-  let inventory: Inventory | undefined
+  const seen: Seen = {}
   const beside: ExtraChecks = async (context, isAdopted) => {
-    if (options.withAddons) inventory = await context.inventory().catch(() => undefined)
-    if (!options.trial || (isAdopted && options.trial !== 'always')) return []
+    if (!options.withAddons) return []
+    seen.inventory = await context.inventory().catch(() => undefined)
+    if (!options.trial || (isAdopted && options.trial !== 'always')) {
+      // After a smoke test, this list would be out of date.
+      const { systemPods } = await import('../diagnosis/check.ts')
+      seen.pods = await systemPods(context).catch(() => undefined)
+      return []
+    }
     const { smokeTestChecks } = await import('./smoke-test.ts')
     const isPatient = rest().timeoutMs > longTimeoutsFromMs
     return smokeTestChecks(operation, cluster, context, { isPatient })
@@ -103,7 +109,7 @@ export async function validateCluster(
   const { checkNextBoot, checkSystemComponents } = await import('../diagnosis/check.ts')
   const [ofBoot, ofComponents] = await Promise.all([
     checkNextBoot(cluster, results, options.isQuick ?? false),
-    checkSystemComponents(operation, cluster, results, inventory, options.onDiagnosis),
+    checkSystemComponents(operation, cluster, results, seen, options.onDiagnosis),
   ])
   return withLockoutNamed([...results, ...ofBoot, ...ofComponents])
 }

@@ -5,7 +5,7 @@ import { mapLimit } from '../../base/pool.ts'
 import { printable } from '../../base/printable.ts'
 import { within } from '../../base/time-limit.ts'
 import { type CheckResult, passed, warned } from '../../control-plane/checks/check.ts'
-import { fromCache } from '../../control-plane/checks/context.ts'
+import { type ApiContext, fromCache } from '../../control-plane/checks/context.ts'
 import type { HostFacts } from '../../core/diagnosis/facts.ts'
 import { headlineOf, oneLine } from '../../core/diagnosis/text.ts'
 import type { Inventory } from '../../core/inventory.ts'
@@ -33,6 +33,12 @@ interface ComponentError {
   error: string
 }
 
+export interface Seen {
+  inventory?: Inventory | undefined
+  /** The result of `systemPods`. */
+  pods?: readonly Pod[] | undefined
+}
+
 const logsErrors = 'logs errors'
 
 const isApiCheck = ({ name }: CheckResult): boolean => name === 'api' || name === 'endpoint'
@@ -42,13 +48,14 @@ const machineChecks =
 /**
  * Warns about each system component that crashes or does not work, with its own last error. It runs after the other
  * checks, whose failures tell it where else to look. It reads no log of a healthy cluster.
+ * @param seen what those checks have read
  * @param onDiagnosis is called if the API is down
  */
 export async function checkSystemComponents(
   operation: Operation,
   cluster: Cluster,
   results: readonly CheckResult[],
-  inventory: Inventory | undefined,
+  seen: Seen,
   onDiagnosis?: (found: Diagnosed) => void,
 ): Promise<CheckResult[]> {
   const check = { name: 'system-components', title: 'System components are healthy' }
@@ -56,20 +63,22 @@ export async function checkSystemComponents(
   const failed = results.filter(({ name, ok, note }) => !ok || (name === 'workers-ready' && note))
   const secrets = await knownSecrets(operation, cluster).catch(() => undefined)
   const redact = redactor(secrets ?? [])
-  const namespaces = chartsOf(cluster.declaration).flatMap(({ preset, namespace }) =>
-    preset ? namespace : [],
-  )
+  const askApi = async (api: KubeApi): Promise<ComponentError[]> => {
+    const objects = async <T>(path: string): Promise<T[]> => (await api.list<T>(fromCache(path))).items
+    return podErrors(api, await systemPods({ declaration: cluster.declaration, objects }), failed, redact)
+  }
+  const arePodsHealthy = seen.pods && symptomsOf(seen.pods, failed).length === 0
   const [found, ofPods] = await Promise.all([
-    suspects(cluster, failed, inventory)
+    suspects(cluster, failed, seen.inventory)
       .then((machines) =>
         machines.length > 0 ? diagnoseMachines(cluster, machines, secrets ?? []) : undefined,
       )
       .catch(() => undefined),
     failed.some(isApiCheck)
       ? 'the API is unavailable'
-      : withAdminApi(cluster, (api) => podErrors(api, namespaces, failed, redact), { timeoutMs }).catch(
-          messageOf,
-        ),
+      : arePodsHealthy
+        ? []
+        : withAdminApi(cluster, askApi, { timeoutMs }).catch(messageOf),
   ])
   const isApiDown = failed.some(isApiCheck)
   const onMachines = (found?.facts.hosts ?? [])
@@ -184,31 +193,35 @@ export async function checkNextBoot(
   return [{ name: 'next-boot', title: 'Hosts would survive a reboot', ...outcome }]
 }
 
-/** The pods of kube-system, of these namespaces, and of any pod network's namespace. */
-async function systemPods(api: KubeApi, namespaces: readonly string[]): Promise<Pod[]> {
-  const list = async <T>(path: string): Promise<T[]> => (await api.list<T>(fromCache(path))).items
+/** The pods of kube-system, and of the namespaces of presets and pod networks. */
+export async function systemPods({
+  declaration,
+  objects,
+}: Pick<ApiContext, 'declaration' | 'objects'>): Promise<Pod[]> {
+  const namespaces = chartsOf(declaration).flatMap(({ preset, namespace }) => (preset ? namespace : []))
   const owner = { kind: 'DaemonSet', apiVersion: '', name: '', uid: '' }
-  const ofNetworks = (await list<DaemonSet>('/apis/apps/v1/daemonsets'))
+  const ofNetworks = (await objects<DaemonSet>('/apis/apps/v1/daemonsets'))
     .filter(({ spec }) => isPodNetwork({ ...spec?.template, metadata: { ownerReferences: [owner] } }))
     .flatMap(({ metadata }) => metadata?.namespace ?? [])
   const all = [...new Set(['kube-system', ...namespaces, ...ofNetworks])]
   const pods = await mapLimit(all, maxConcurrentRequests, (one) =>
-    list<Pod>(`/api/v1/namespaces/${one}/pods`),
+    objects<Pod>(`/api/v1/namespaces/${one}/pods`),
   )
   return pods.flat().filter((pod) => !hasEnded(pod))
 }
 
+const symptomsOf = (pods: readonly Pod[], failed: readonly CheckResult[]): Symptom[] =>
+  pods.flatMap((pod) => symptomOf(pod, Date.now()) ?? asSuspect(pod, failed) ?? [])
+
 export async function podErrors(
   api: KubeApi,
-  namespaces: readonly string[],
+  pods: readonly Pod[],
   failed: readonly CheckResult[],
   redact: Redact,
 ): Promise<ComponentError[]> {
   const rank = ({ pod, state }: Symptom): number =>
     (state ? 0 : 2) + (failed.some((check) => mentions(check, pod.spec?.nodeName)) ? 0 : 1)
-  const symptoms = (await systemPods(api, namespaces))
-    .flatMap((pod) => symptomOf(pod, Date.now()) ?? asSuspect(pod, failed) ?? [])
-    .toSorted((one, other) => rank(one) - rank(other))
+  const symptoms = symptomsOf(pods, failed).toSorted((one, other) => rank(one) - rank(other))
   const byComponent = [...Map.groupBy(symptoms, ({ pod }) => nameOf(pod)).values()]
   // Every component gets a request before any gets its second.
   const chosen = Array.from({ length: max.podsPerComponent }, (_, at) =>
