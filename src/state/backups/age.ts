@@ -3,8 +3,10 @@ import {
   createDecipheriv,
   createPrivateKey,
   createPublicKey,
+  createSecretKey,
   generateKeyPairSync,
   hkdfSync,
+  type KeyObject,
 } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { buffer } from 'node:stream/consumers'
@@ -151,16 +153,16 @@ const tagBytes = 16
 const chunksPerPart = 16
 const cipher = 'chacha20-poly1305'
 
-const payloadKey = (fileKey: Uint8Array, nonce: Uint8Array): Uint8Array =>
-  new Uint8Array(hkdfSync('sha256', fileKey, nonce, 'payload', 32))
+const payloadKey = (fileKey: Uint8Array, nonce: Uint8Array): KeyObject =>
+  createSecretKey(new Uint8Array(hkdfSync('sha256', fileKey, nonce, 'payload', 32)))
 
-function seal(key: Uint8Array, chunk: Buffer, nonce: Buffer): Buffer[] {
+function seal(key: KeyObject, chunk: Buffer, nonce: Buffer): Buffer[] {
   const sealing = createCipheriv(cipher, key, nonce, { authTagLength: tagBytes })
   return [sealing.update(chunk), sealing.final(), sealing.getAuthTag()]
 }
 
 /** @throws if the chunk was modified or is out of order. */
-function unseal(key: Uint8Array, chunk: Buffer, nonce: Buffer): Buffer[] {
+function unseal(key: KeyObject, chunk: Buffer, nonce: Buffer): Buffer[] {
   const opening = createDecipheriv(cipher, key, nonce, { authTagLength: tagBytes })
   opening.setAuthTag(chunk.subarray(-tagBytes))
   return [opening.update(chunk.subarray(0, -tagBytes)), opening.final()]
