@@ -274,7 +274,7 @@ export const errorCodes = {
     'fault-failed': 'a machine failed to inject or revert a fault; run `drill stop`',
     'drill-no-victim': 'no machine or member is eligible as a target',
     'drill-not-steady': "writes, a fleet's address or the probe failed even before the fault",
-    'drill-stopped': [interrupted, 'the drill was stopped; the cluster heals automatically'],
+    'drill-stopped': [interrupted, 'the drill was stopped, and has no result'],
     'drill-namespace-left': "the drill's namespace could not be deleted",
     'volumes-not-lost': 'the new machine started before the volumes could be deleted',
     'workload-no-namespace': "the drill's namespace could not be created",

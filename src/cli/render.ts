@@ -6,6 +6,8 @@ const FRAMES = ['⠋', '⠙', '⠹', '⠸', '⠼', '⠴', '⠦', '⠧', '⠇', '
 const FRAME_MS = 100
 /** Without a terminal, the time between two lines about running steps. */
 export const plainEveryMs = 10_000
+/** Without a terminal, a wait is mentioned again after this much silence. */
+export const plainRepeatMs = 60_000
 
 export interface Renderer {
   report: Report
@@ -29,14 +31,18 @@ interface RunningStep {
 function plainRenderer(io: Io, now: () => number): Renderer {
   const running = new Map<string, RunningStep>()
   const startedMs = now()
-  const print = (text: string) => io.err(`${((now() - startedMs) / 1000).toFixed(1).padStart(6)}s  ${text}\n`)
+  let printedMs = startedMs
+  const print = (text: string) => {
+    printedMs = now()
+    io.err(`${((printedMs - startedMs) / 1000).toFixed(1).padStart(6)}s  ${text}\n`)
+  }
   /** Steps whose detail has changed since it was printed. They are printed round-robin. */
   const changed = new Set<RunningStep>()
   const printProgress = () => {
-    const [step] = changed
+    const [step = now() - printedMs >= plainRepeatMs ? [...running.values()].at(-1) : undefined] = changed
     if (!step) return
     changed.delete(step)
-    print(`  ${step.title}: ${step.detail}`)
+    print(`  ${step.title}: ${step.detail ?? 'still running'}`)
   }
   const timer = setInterval(printProgress, plainEveryMs).unref()
   const end = (id: string): RunningStep | undefined => {

@@ -30,6 +30,19 @@ describe('without a terminal', () => {
   beforeEach(() => vi.useFakeTimers())
   afterEach(() => vi.useRealTimers())
 
+  test('mentions a wait again after a minute of silence', () => {
+    const { report, pass, text } = screen(false)
+
+    report({ type: 'step-started', id: 'a', title: 'Start' })
+    for (let tick = 0; tick < 6; tick++) pass(10_000)
+    report({ type: 'step-progress', id: 'a', detail: 'etcd' })
+    for (let tick = 0; tick < 12; tick++) pass(10_000)
+
+    expect(text()).toBe(
+      '   0.0s  Start\n  60.0s    Start: still running\n  70.0s    Start: etcd\n 130.0s    Start: etcd\n',
+    )
+  })
+
   test('says starts, ends and warnings at once, and what a step waits for after ten seconds', () => {
     const { report, pass, text } = screen(false)
 

@@ -2,7 +2,7 @@ import type { ProgressEvent, Report } from '../../base/events.ts'
 import { nowMs } from '../../features/drills/clock.ts'
 import type { DrillMoment } from '../../features/drills/drill.ts'
 import type { Io } from '../io.ts'
-import { plainEveryMs } from '../render.ts'
+import { plainEveryMs, plainRepeatMs } from '../render.ts'
 import { linesOf, toText } from './lines.ts'
 import { type Counters, newMemory, type Scene, type SceneMemory, sceneOf } from './scene.ts'
 
@@ -19,8 +19,8 @@ const cellMs = 500
 
 /**
  * On a terminal, redraws one part of the screen. Otherwise prints a plain line when a phase begins, and at most
- * every ten seconds when something changed during it. Prints nothing with HOLDFAST_QUIET,
- * and no colours with NO_COLOR (https://no-color.org).
+ * every ten seconds when something changed during it. After a minute without a change, it says what it waits on.
+ * Prints nothing with HOLDFAST_QUIET, and no colours with NO_COLOR (https://no-color.org).
  */
 export function createLiveView(
   io: Pick<Io, 'err' | 'terminal' | 'columns' | 'env' | 'event'>,
@@ -88,9 +88,12 @@ function plainView(io: Output, title: string, memory: SceneMemory, now: () => nu
     if (!last) return
     const { key, text } = summaryOf(last)
     const isDue = force || last.phase !== printed.phase || now() - printed.atMs >= plainEveryMs
-    if (key === printed.key || !isDue) return
+    const isStalled = key === printed.key && !force && now() - printed.atMs >= plainRepeatMs
+    if (!isStalled && (key === printed.key || !isDue)) return
     printed = { key, phase: last.phase, atMs: now() }
-    print(text)
+    print(
+      isStalled && last.missing.length > 0 ? `${last.phase}: waiting on ${last.missing.join('; ')}` : text,
+    )
   }
   return {
     watch(moment) {

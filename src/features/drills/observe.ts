@@ -72,7 +72,7 @@ export async function keepObserving(
 /** @throws HoldfastError `drill-stopped` if the caller's signal is aborted */
 export function stopWhenAsked(context: DrillContext): void {
   if (!context.signal?.aborted) return
-  throw new HoldfastError('drill-stopped', 'The drill was interrupted; the cluster heals automatically', {
-    remedy: `Watch it with \`holdfast validate cluster ${context.cluster} --wait 5m\`.`,
+  throw new HoldfastError('drill-stopped', 'The drill was interrupted, so it has no result', {
+    remedy: `See whether the cluster has healed with \`holdfast validate cluster ${context.cluster} --wait 5m\`.`,
   })
 }

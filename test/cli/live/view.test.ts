@@ -94,6 +94,22 @@ describe('live view', () => {
     ).toEqual([0, 10, 15])
   })
 
+  it('says what it waits on after a minute without a change', () => {
+    const { clock, view, text } = captured(false)
+    const moment = momentAt('replacing', 8000)
+
+    for (let second = 0; second <= 130; second += 5) {
+      clock.ms = beginMs + second * 1000
+      view.watch(moment)
+    }
+
+    expect(
+      text()
+        .match(/^ *[\d.]+s {2}healing: waiting on \w/gm)
+        ?.map(Number.parseFloat),
+    ).toEqual([60, 120])
+  })
+
   it('draws over its own lines on a terminal and nothing else', () => {
     const { clock, view, text } = captured(true)
 
