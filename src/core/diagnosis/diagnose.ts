@@ -120,7 +120,10 @@ function unknown(host: HostFacts, { link, subject, symptom }: LinkState): Findin
   const pod = host.pods.find(({ component }) => component === link)
   const log = link === 'runtime' || link === 'kubelet' ? host[link] : pod
   const error = pod?.startError || log?.crash || log?.errors.at(-1) || (!log && host.endpoint?.error)
-  const isEarly = Math.min(host.uptimeSeconds, pod?.ageSeconds ?? host.uptimeSeconds) < 120
+  const [event, sinceSeconds] =
+    pod && pod.ageSeconds < host.uptimeSeconds
+      ? ['its manifest changed', pod.ageSeconds]
+      : ['the host booted', host.uptimeSeconds]
   const unit = link === 'runtime' ? host.runtime.name : 'kubelet'
   return {
     id: 'unknown',
@@ -130,7 +133,7 @@ function unknown(host: HostFacts, { link, subject, symptom }: LinkState): Findin
     evidence: [
       'Holdfast does not know why.',
       ...quoted('Its last error', error || undefined).map((line) => line.replace(' says:', ' is:')),
-      ...(isEarly ? [`It may still be starting: the host booted ${ago(host.uptimeSeconds)}.`] : []),
+      ...(sinceSeconds < 120 ? [`It may still be starting: ${event} ${ago(sinceSeconds)}.`] : []),
     ],
     fix: {
       advice: 'Read its log. To report this, attach the output of `host diagnose -o json`.',

@@ -289,7 +289,10 @@ const missingManifests: Rule = (host, facts) =>
           id: 'recovery-unfinished',
           problem: `a recovery has stopped the control plane on ${host.name}`,
           evidence: [],
-          fix: { advice: 'Wait for it, or run it again.', commands: withHoldfast(facts, 'recover', '--yes') },
+          fix: {
+            advice: 'Unless it is still running, run it again. It resumes where it stopped.',
+            commands: withHoldfast(facts, 'recover', '--yes'),
+          },
         },
       ]
     if (own?.file.includes('holdfast-stopped') || (own && (!host.etcd?.hasLog || host.etcd.unmounted)))

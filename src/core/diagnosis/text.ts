@@ -17,21 +17,33 @@ export const headlineOf = ({ isApiUp, causes: [first] }: Diagnosis): string => {
 
 const isOwnCommand = (command: string): boolean => command.startsWith('holdfast ')
 
+const needsManualApiserverFix = ({ id, link, fix }: Finding): boolean =>
+  link === 'kube-apiserver' && id !== 'unknown' && fix.commands.length > 0 && !fix.commands.some(isOwnCommand)
+
 /**
  * @param same the same finding on each host
- * @param earlier those that are shown before it
+ * @param shown all causes, in the order in which they are shown
  */
-function detailsOf(same: readonly Finding[], earlier: readonly Finding[] = []): string[] {
-  const [{ evidence, fix: own }, ...others] = same as [Finding, ...Finding[]]
+function detailsOf(same: readonly Finding[], shown: readonly Finding[] = same): string[] {
+  const [first] = same as [Finding]
+  const { evidence, fix: own } = first
+  const [earlier, later] = [
+    shown.slice(0, shown.indexOf(first)),
+    shown.slice(shown.indexOf(first) + same.length),
+  ]
   // Holdfast's own commands cover all hosts.
   const isRepeated =
     own.commands.some(isOwnCommand) && earlier.some((one) => one.fix.commands.join() === own.commands.join())
   const fix = isRepeated ? { advice: 'The commands above fix this too.', commands: [] } : own
-  const hosts = andList(same.map(({ host }) => host))
-  const where = fix.commands.every(isOwnCommand) ? 'Run' : `On ${hosts}, run`
+  const hosts = [...new Set(same.map(({ host }) => host))]
+  const where = fix.commands.every(isOwnCommand) ? 'Run' : `On ${andList(hosts)}, run`
+  const waitsForLater = fix.commands.some(isOwnCommand) && later.some(needsManualApiserverFix)
   return [
     ...evidence,
-    ...(others.length > 0 ? [`The same goes for ${andList(others.map(({ host }) => host))}.`] : []),
+    ...(hosts.length > 1 ? [`The same goes for ${andList(hosts.slice(1))}.`] : []),
+    ...(waitsForLater
+      ? ['First fix kube-apiserver as shown below, because this fix waits for the API.']
+      : []),
     `Fix: ${fix.advice}${fix.commands.length > 0 ? ` ${where}:` : ''}`,
     ...fix.commands.map((command) => `  ${command}`),
   ].map((line) => `  ${line}`)
@@ -61,15 +73,13 @@ function dataLines({ etcdData }: Diagnosis): string[] {
 
 export function describeDiagnosis(diagnosis: Diagnosis, { absent }: Pick<Facts, 'absent'>): string[] {
   const { isApiUp, causes, consequences, nextBoot, checked } = diagnosis
-  const [first, ...more] = grouped(causes)
+  const groups = grouped(causes)
+  const [first, ...more] = groups
   const isUnclear = causes.some(({ id }) => id === 'unknown') || (!first && !isApiUp)
   return [
     headlineOf(diagnosis),
-    ...(first ? detailsOf(first) : []),
-    ...more.flatMap((same, at) => [
-      `Also, ${same[0]?.problem}.`,
-      ...detailsOf(same, [first ?? [], ...more.slice(0, at)].flat()),
-    ]),
+    ...(first ? detailsOf(first, groups.flat()) : []),
+    ...more.flatMap((same) => [`Also, ${same[0]?.problem}.`, ...detailsOf(same, groups.flat())]),
     ...(consequences.length > 0
       ? ['As a result:', ...consequences.map((line) => `  ${capitalized(line)}.`)]
       : []),

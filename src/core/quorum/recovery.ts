@@ -70,7 +70,11 @@ export function decideRecovery<C extends Copy>(left: RemainingEtcd<C>, chosen?: 
   }
   const count = `${answering} of ${voters} etcd ${etcd} members are reachable`
   if (quorum && best && stopped.length > 0)
-    return { do: 'finish', from: best, reason: `${stopped.join(', ')} must be restarted` }
+    return {
+      do: 'finish',
+      from: best,
+      reason: `an unfinished recovery has left components stopped on ${stopped.join(', ')}`,
+    }
   if (quorum) return { do: 'nothing', reason: `etcd ${etcd} has quorum: ${count}` }
   if (genesis.phase === 'forming')
     return { do: 'stop', reason: `etcd ${etcd} was never formed, so nothing is lost` }

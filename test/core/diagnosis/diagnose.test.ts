@@ -432,3 +432,37 @@ describe('a fix', () => {
     expect(diagnose(facts).causes.flatMap(({ fix }) => fix.commands)).toHaveLength(commands)
   })
 })
+
+describe('the printed diagnosis', () => {
+  const printed = (facts): string => describeDiagnosis(diagnose(facts), facts).join('\n')
+
+  test('puts a manual apiserver fix before a command that waits for the API', () => {
+    const { facts } = recorded('a-bad-apiserver-flag.json')
+    const [host] = facts.hosts
+    expect(printed(facts)).not.toContain('First fix')
+
+    Object.assign(pod(host, 'etcd'), { isRunning: false, unready: undefined })
+    pod(host, 'etcd').crash = 'failed to open database: invalid database'
+
+    expect(printed(facts)).toMatch(/First fix kube-apiserver.*holdfast recover.*Also, kube-apiserver/s)
+  })
+
+  test('names a host once, although a recovery has stopped two of its components', () => {
+    const facts = healthy()
+    const [host] = facts.hosts
+    const stopped = ['kube-controller-manager', 'kube-scheduler']
+    host.pods = host.pods.filter(({ name }) => !stopped.includes(name))
+    host.copies = stopped.map((name) => ({ name, file: `/etc/kubernetes/holdfast-recovery/${name}.yaml` }))
+
+    expect(printed(facts)).toContain('a recovery has stopped the control plane on host-a')
+    expect(printed(facts)).not.toContain('The same goes')
+  })
+
+  test('explains a component that may be starting by its new manifest, not by an old boot', () => {
+    const facts = healthy()
+    facts.hosts[0].uptimeSeconds = 660
+    down(facts.hosts[0], 'scheduler', { ageSeconds: 16, crash: '', errors: [] })
+
+    expect(printed(facts)).toContain('It may still be starting: its manifest changed 16 seconds ago.')
+  })
+})

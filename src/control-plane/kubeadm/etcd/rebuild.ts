@@ -237,7 +237,7 @@ const startControlPlanes = ({ context, report }: Rebuilding, hosts: readonly Ssh
     }, starting)
     await resume('kube-apiserver')
     progress('apiservers')
-    await onAll((host) => untilReady(context, host))
+    await onAll((host) => untilReady({ ...context, progress }, host))
     await resume('kube-controller-manager', 'kube-scheduler')
     await onAll((host) => context.agents.run(host, 'end-recovery'))
   })

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { retry } from '../../../base/until.ts'
@@ -6,6 +6,7 @@ import type { Software } from '../../../clouds/software.ts'
 import { type HostNode, modelAmong } from '../../../core/plan/host-node.ts'
 import type { DrainSettings } from '../../../core/steps.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
+import { isKubeReason } from '../../../kube/api/api-transport.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import type { Agents } from '../connect/agents.ts'
@@ -64,11 +65,32 @@ export function workingMaster(
   })
 }
 
-/** Waits for a master's own apiserver. @throws KubeApiError with its last reason */
-export async function untilReady({ apiserverOn }: Pick<Access, 'apiserverOn'>, host: SshHost): Promise<void> {
+const apiserverWait = { timeoutMs: 4 * 60_000, everyMs: 500 }
+const apiserverLateMs = 60_000
+
+/** Waits for a master's own apiserver. @throws HoldfastError `kube-api` */
+export async function untilReady(
+  { apiserverOn, progress }: Pick<Access, 'apiserverOn'> & Partial<Pick<StepContext, 'progress'>>,
+  host: SshHost,
+): Promise<void> {
   const api = kubeApi(await apiserverOn(host))
-  await retry(() => api.rawGet('/readyz', { timeoutMs: 5_000 }), {
-    timeoutMs: 4 * 60_000,
-    everyMs: 500,
-  }).finally(() => api.close())
+  const problem = `apiserver on ${host.name} is not ready`
+  const late = setTimeout(
+    () => progress?.(`the ${problem} yet; \`holdfast host diagnose\` shows why`),
+    apiserverLateMs,
+  )
+  try {
+    await retry(() => api.rawGet('/readyz', { timeoutMs: 5_000 }), apiserverWait)
+  } catch (cause) {
+    // Through the SSH tunnel, a closed port looks like a proxy's error.
+    const reason = isKubeReason(cause, 'Unreachable') ? 'it accepts no connections' : messageOf(cause)
+    throw new HoldfastError('kube-api', `The ${problem}: ${reason}`, {
+      remedy:
+        'Apply the fix that `holdfast host diagnose` prints for it. Then rerun this command, which resumes.',
+      cause,
+    })
+  } finally {
+    clearTimeout(late)
+    api.close()
+  }
 }
