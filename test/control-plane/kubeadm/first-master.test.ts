@@ -112,9 +112,14 @@ test('a conversion lists what only the first master has', async () => {
       { metadata: named('web'), spec: {} },
     ],
   })
-  const observed = { facts: new Map(), server: 'https://10.0.0.1:6443', endpoint: {} }
+  const observed = { facts: new Map(), server: 'https://10.0.0.1:6443', endpoint: {}, nodes: [] }
 
-  const problems = await firstMasterProblems(api, observed, { name: 'a', address: '10.0.0.1' })
+  const problems = await firstMasterProblems(
+    api,
+    observed,
+    { name: 'a', address: '10.0.0.1' },
+    { kind: 'vip', address: '10.0.0.9' },
+  )
 
   expect(problems.map(({ message }) => message.split(': ')[1])).toEqual([
     'shop/webhook',
@@ -122,4 +127,5 @@ test('a conversion lists what only the first master has', async () => {
     'shop/edge',
     observed.server,
   ])
+  expect(problems.at(-1).remedy).toContain('10.0.0.9')
 })

@@ -7,8 +7,9 @@ import { collect } from '../../../kube/api/collect.ts'
 import type { PersistentVolume, Pod, Service } from '../../../kube/api/objects.ts'
 import { hasEnded, workloadName } from '../../../kube/kubeadm/pod-clients.ts'
 import { hostIn } from '../../../kube/kubeadm/static-pod.ts'
+import { sharedAddress } from '../../../spec/balancer.ts'
 import { andList, truncated } from '../../../spec/nearest.ts'
-import type { CurrentHost, Declaration } from '../../../spec/types.ts'
+import type { BalancerSpec, CurrentHost, Declaration } from '../../../spec/types.ts'
 import { keys } from '../../../state/store/keys.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import { splitBrainProblems } from '../checks/split-brain.ts'
@@ -50,7 +51,9 @@ export async function preflight(
       const why = facts.get(name)?.unmounted
       return why ? blocker(name, why, 'Mount it first, because it would cover any new etcd data.') : []
     }),
-    ...(grows ? await access.readApi((api) => firstMasterProblems(api, observed, first)) : []),
+    ...(grows
+      ? await access.readApi((api) => firstMasterProblems(api, observed, first, cluster.spec.balancer))
+      : []),
     ...(observed ? earlyKubeletProblems(observed, steps) : []),
     ...(await settingsProblems(access, cluster, observation, steps)),
     ...(isNew ? bootstrapProblems(kubernetesVersion) : []),
@@ -79,9 +82,11 @@ const maxListed = 10
  */
 export async function firstMasterProblems(
   api: Reader,
-  { facts, server, endpoint }: Pick<ObservedCluster, 'facts' | 'server' | 'endpoint'>,
+  { facts, server, endpoint, nodes }: Pick<ObservedCluster, 'facts' | 'server' | 'endpoint' | 'nodes'>,
   { name, address, internalIp }: HostNode,
+  balancer: BalancerSpec | undefined,
 ): Promise<Problem[]> {
+  const shared = sharedAddress(balancer, nodes)
   const own = [name, address, internalIp, ...addressesOf(facts.get(name) ?? { networks: [] })]
   const list = (what: string, names: readonly string[], remedy: string): Problem[] => {
     const listed = andList(truncated(names.toSorted(), maxListed))
@@ -114,7 +119,9 @@ export async function firstMasterProblems(
     ...list(
       'kubeconfigs outside the cluster with this server',
       !endpoint.existing && own.includes(hostIn(server)) ? [server] : [],
-      "While that host is down, use another master's address. For an address that fails over, see --balancer.",
+      shared
+        ? `Afterwards, change its address to ${shared}, or use \`holdfast export kubeconfig\`.`
+        : "While that host is down, use another master's address. For an address that fails over, see --balancer.",
     ),
   ]
 }
