@@ -1,4 +1,7 @@
+import { succeeds } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
+import type { Host } from '../../base/exec/host.ts'
+import { until } from '../../base/until.ts'
 import type { OperatorContext } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { Stamp } from '../../core/quorum/records.ts'
@@ -26,9 +29,10 @@ export async function nextGeneration(
   const step = <T>(id: string, title: string, action: () => Promise<T>): Promise<T> =>
     asStep(context.report, id, title, action)
   await dependencies.refuseLostLock()
-  await step('pause', 'Pause the masters’ agents', () =>
-    Promise.all(hosts.map((host) => host.run(pauseAgent))),
-  )
+  await step('pause', 'Pause the masters’ agents', async () => {
+    await Promise.all(hosts.map(untilCertified))
+    await Promise.all(hosts.map((host) => host.run(pauseAgent)))
+  })
   try {
     const founded: Founders[] = []
     const prepared: LostEtcd[] = []
@@ -76,6 +80,13 @@ async function activate(
   }
   await Promise.all(left.masters.map((master) => advance(master, false)))
 }
+
+/** A master that has just booted needs its agent to issue this certificate, or it could not fetch the snapshot. */
+const untilCertified = (host: Host): Promise<unknown> =>
+  until(() => succeeds(host.run(['test', '-e', '/etc/kubernetes/pki/etcd/peer.crt'])), {
+    timeoutMs: 20_000,
+    everyMs: 250,
+  })
 
 /** If the command is killed, this unit restarts the agent. */
 const later = 'holdfast-agent-later'
