@@ -1,4 +1,5 @@
 import { ports } from '../../base/constants.ts'
+import { softLimit } from '../../base/pool.ts'
 import type { RunningEtcd } from '../../core/healing/cluster.ts'
 import { generationOf } from '../../core/quorum/records.ts'
 import type { EtcdName } from '../../spec/types.ts'
@@ -55,6 +56,9 @@ export interface EtcdView<Master = EtcdMaster> {
   }[]
 }
 
+/** A member's second request waits this long for the connection of its first. Either one may fail alone. */
+const sharesConnectionMs = 300
+
 /** Queries all members in parallel. Works without quorum. */
 export async function viewEtcd<Master extends EtcdMaster>(
   clients: EtcdClients,
@@ -64,9 +68,11 @@ export async function viewEtcd<Master extends EtcdMaster>(
   const statuses = await Promise.all(
     masters.map(async (machine) => {
       const client = clients.of(machine, etcd)
-      // One after the other, so that they share a connection.
-      const status = await client.status().catch(() => undefined)
-      const list = status && (await client.memberList({ linearizable: true }).catch(() => undefined))
+      const inTurn = softLimit(1, sharesConnectionMs)
+      const [status, list] = await Promise.all([
+        inTurn(() => client.status()).catch(() => undefined),
+        inTurn(() => client.memberList({ linearizable: true })).catch(() => undefined),
+      ])
       return { machine, status, serves: list !== undefined, list }
     }),
   )
