@@ -17,6 +17,9 @@ export const headlineOf = ({ isApiUp, causes: [first] }: Diagnosis): string => {
 
 const isOwnCommand = (command: string): boolean => command.startsWith('holdfast ')
 
+const waitsForApiservers = (command: string): boolean =>
+  /^holdfast (recover|certs renew) /.test(`${command} `)
+
 const needsManualApiserverFix = ({ id, link, fix }: Finding): boolean =>
   link === 'kube-apiserver' && id !== 'unknown' && fix.commands.length > 0 && !fix.commands.some(isOwnCommand)
 
@@ -37,13 +40,11 @@ function detailsOf(same: readonly Finding[], shown: readonly Finding[] = same): 
   const fix = isRepeated ? { advice: 'The commands above fix this too.', commands: [] } : own
   const hosts = [...new Set(same.map(({ host }) => host))]
   const where = fix.commands.every(isOwnCommand) ? 'Run' : `On ${andList(hosts)}, run`
-  const waitsForLater = fix.commands.some(isOwnCommand) && later.some(needsManualApiserverFix)
+  const waitsForLater = fix.commands.some(waitsForApiservers) && later.some(needsManualApiserverFix)
   return [
     ...evidence,
     ...(hosts.length > 1 ? [`The same goes for ${andList(hosts.slice(1))}.`] : []),
-    ...(waitsForLater
-      ? ['First fix kube-apiserver as shown below, because this fix waits for the API.']
-      : []),
+    ...(waitsForLater ? ['First fix kube-apiserver as shown below, because this fix waits for it.'] : []),
     `Fix: ${fix.advice}${fix.commands.length > 0 ? ` ${where}:` : ''}`,
     ...fix.commands.map((command) => `  ${command}`),
   ].map((line) => `  ${line}`)

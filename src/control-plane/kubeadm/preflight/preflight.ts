@@ -120,7 +120,7 @@ export async function firstMasterProblems(
       'kubeconfigs outside the cluster with this server',
       !endpoint.existing && own.includes(hostIn(server)) ? [server] : [],
       shared
-        ? `Afterwards, change its address to ${shared}, or use \`holdfast export kubeconfig\`.`
+        ? `Afterwards, change their address to ${shared}.`
         : "While that host is down, use another master's address. For an address that fails over, see --balancer.",
     ),
   ]

@@ -6,7 +6,6 @@ import type { Software } from '../../../clouds/software.ts'
 import { type HostNode, modelAmong } from '../../../core/plan/host-node.ts'
 import type { DrainSettings } from '../../../core/steps.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
-import { isKubeReason } from '../../../kube/api/api-transport.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import type { Agents } from '../connect/agents.ts'
@@ -83,7 +82,7 @@ export async function untilReady(
     await retry(() => api.rawGet('/readyz', { timeoutMs: 5_000 }), apiserverWait)
   } catch (cause) {
     // Through the SSH tunnel, a closed port looks like a proxy's error.
-    const reason = isKubeReason(cause, 'Unreachable') ? 'it accepts no connections' : messageOf(cause)
+    const reason = messageOf(cause).replace(/^.* 502 .*Connection refused$/, 'it accepts no connections')
     throw new HoldfastError('kube-api', `The ${problem}: ${reason}`, {
       remedy:
         'Apply the fix that `holdfast host diagnose` prints for it. Then rerun this command, which resumes.',

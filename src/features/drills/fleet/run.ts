@@ -171,8 +171,8 @@ async function waitForRecovery(
 
 function stopWhenAsked({ signal }: FleetDrillContext, { fleet }: KillPlan): void {
   if (!signal.aborted) return
-  throw new HoldfastError('drill-stopped', 'The drill was interrupted; the fleet heals automatically', {
-    remedy: `Watch it with \`holdfast fleet validate ${fleet} --wait 5m\`.`,
+  throw new HoldfastError('drill-stopped', 'The drill was interrupted, so it has no result', {
+    remedy: `See whether the fleet has healed with \`holdfast fleet validate ${fleet} --wait 5m\`.`,
   })
 }
 
