@@ -201,6 +201,7 @@ function hostOf(cluster: SimulatedCluster, machine: Booted) {
     const line = words.join(' ')
     if (line.includes('BEGIN CERTIFICATE')) return certificateFiles(machine)
     if (line.includes('mountpoint -q')) return '1000000 4096\n0\n'
+    if (line === 'test -e /etc/kubernetes/pki/etcd/peer.crt') return undefined
     const [name, version] = words.slice(-2)
     if (name !== 'hello' && name !== 'copies') change(cluster)
     if (words[0] === agentFiles.node)
