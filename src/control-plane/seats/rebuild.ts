@@ -28,9 +28,9 @@ export async function nextGeneration(
   const hosts = await Promise.all(masters.map(({ id }) => cloud.host(id)))
   const step = <T>(id: string, title: string, action: () => Promise<T>): Promise<T> =>
     asStep(context.report, id, title, action)
-  await dependencies.refuseLostLock()
   await step('pause', 'Pause the masters’ agents', async () => {
     await Promise.all(hosts.map(untilCertified))
+    await dependencies.refuseLostLock()
     await Promise.all(hosts.map((host) => host.run(pauseAgent)))
   })
   try {
