@@ -32,7 +32,7 @@ const summary = (show: (section: string, start: string, digits?: number) => stri
 
 <!-- Written by \`npm run bench\`. The text is in bench/documents.ts. -->
 
-Most figures come from clusters with three masters, running as containers on one host with two cores. Nothing was measured on AWS or on physical hosts. Times are from one to three runs, and a busy host takes longer.
+Most figures come from clusters with three masters, running as containers on one host with two cores. Nothing was measured on AWS or on physical hosts. Times are from one to three runs. Holdfast's depend on the processor more than kubeadm's, and [Results](contributing/results.md) names it for each figure.
 
 ![Seconds that Holdfast and kubeadm take for five tasks. Shorter is better, and each row has its own scale.](measurements.svg)
 
@@ -42,7 +42,7 @@ kubeadm adds its two masters to a cluster that already has a shared endpoint, wh
 ## Failures
 
 - When a master is killed, writes pause for at most ${show('kills', 'follower: longest', 1)} s, or typically ${show('kills', 'leader: longest', 1)} s if it was the etcd leader. The drills lost ${show('kills', 'acknowledged')} acknowledged writes.
-- While all apiservers restart in turn, ${show('components', 'restarting all')} requests fail.
+- While all apiservers restart in turn, up to ${show('components', 'restarting all')} requests fail or take over a second, at 20 a second.
 - After two of three masters are lost, \`recover\` has the API back in ${show('recovery', '`recover` from')} s, and three healthy masters in ${show('recovery', '`recover` until')} s, with 100 MB in etcd.
 
 ## Overhead
