@@ -11,8 +11,8 @@ export function buildExecutable(folder: string): string {
   mkdirSync(folder, { recursive: true, mode: 0o700 })
   rmSync(join(folder, 'releases'), { recursive: true, force: true })
   const system = `linux-${architecture()}`
-  const release = join(import.meta.dirname, '../scripts/release.ts')
-  execFileSync(process.execPath, [release, '--out', folder, system], {
+  const dist = join(import.meta.dirname, '../scripts/dist.ts')
+  execFileSync(process.execPath, [dist, '--out', folder, system], {
     stdio: ['ignore', 'ignore', 'inherit'],
   })
   return join(folder, `holdfast-${system}`)

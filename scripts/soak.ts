@@ -2,15 +2,18 @@ import { chmodSync, mkdtempSync, rmSync } from 'node:fs'
 import { constants, tmpdir } from 'node:os'
 import { dirname, join, relative, resolve } from 'node:path'
 import { messageOf } from '../src/base/errors.ts'
+import { version } from '../src/base/version.ts'
 import { areas } from '../test/areas.ts'
 import {
   addWorktree,
+  freezeHead,
   headOf,
   readLedger,
   removeWorktrees,
   soakFiles,
   uncommittedPaths,
 } from './soak/checkout.ts'
+import { freezePath } from './soak/inputs.ts'
 import { byStatus, dueFiles, type SoakFile } from './soak/ledger.ts'
 import { parseRequest, type Request, select, UsageError, usage } from './soak/request.ts'
 import { useTestEnvironment } from './test-environment.ts'
@@ -21,6 +24,7 @@ try {
   const request = parseRequest(process.argv.slice(2), process.env)
   if (request.action === 'help') console.log(usage)
   else if (request.action === 'list') console.log(Object.keys(areas).join('\n'))
+  else if (request.action === 'freeze') await freeze()
   else if (request.action === 'status') await printStatus(request)
   else process.exitCode = await soak(request)
 } catch (error) {
@@ -41,6 +45,13 @@ async function printStatus(request: Request): Promise<void> {
 Passed earlier:      ${found['passed-earlier'].length}
 Failed:              ${found.failed.length}
 Never ran:           ${found['never-ran'].length}`)
+}
+
+async function freeze(): Promise<void> {
+  const { commit } = await freezeHead(checkout, version)
+  console.log(
+    `Froze ${version} at ${commit}. Run \`npm run reference\`, commit ${freezePath}, and run the soak.`,
+  )
 }
 
 /** @returns the exit code */

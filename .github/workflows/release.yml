@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Build the executables and the package
+      - name: Check the soak's ledger, and build the executables and the package
         run: ./holdfast --install-only && npm run release
       - name: Check that the tag has this version
         run: test "v$(dist/holdfast-linux-amd64 version -o json | jq -r .holdfast)" = "$GITHUB_REF_NAME"

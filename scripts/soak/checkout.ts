@@ -7,7 +7,8 @@ import { sha256Of } from '../../src/base/digest.ts'
 import { messageOf } from '../../src/base/errors.ts'
 import { writeDurably } from '../../src/base/system/files.ts'
 import { inheritOwner } from '../../src/base/system/owner.ts'
-import { inputsOf, ledgerPath } from './inputs.ts'
+import type { Freeze } from './freeze.ts'
+import { freezePath, inputsOf, ledgerPath } from './inputs.ts'
 import { type Entry, type Ledger, merge, type SoakFile } from './ledger.ts'
 
 /** Under sudo, the checkout belongs to another user, and git must not rewrite its index as root. */
@@ -26,10 +27,10 @@ const gitList = (root: string, command: string, ...words: string[]): string[] =>
 
 export const headOf = (root: string): string => git(root, 'rev-parse', 'HEAD').slice(0, 12)
 
-export const uncommittedPaths = (root: string): string[] =>
+export const uncommittedPaths = (root: string, { withLedger = false } = {}): string[] =>
   gitList(root, 'status', '--porcelain', '--no-renames', '--untracked-files=all')
     .map((line) => line.slice('XY '.length))
-    .filter((path) => path !== ledgerPath)
+    .filter((path) => withLedger || path !== ledgerPath)
 
 type Inputs = Pick<Entry, 'inputHash' | 'uncommitted'>
 
@@ -82,20 +83,38 @@ export async function soakFiles(root: string): Promise<SoakFile[]> {
     .map((file, position) => ({ ...file, position }))
 }
 
-export function readLedger(root: string): Ledger {
-  const file = join(root, ledgerPath)
+function readJson<T>(root: string, path: string): T | undefined {
+  const file = join(root, path)
   try {
-    return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as Ledger) : {}
+    return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as T) : undefined
   } catch (cause) {
-    throw new Error(`Cannot read ${ledgerPath}: ${messageOf(cause)}`, { cause })
+    throw new Error(`Cannot read ${path}: ${messageOf(cause)}`, { cause })
   }
 }
+
+async function writeJson(root: string, path: string, value: object): Promise<void> {
+  await writeDurably(join(root, path), `${JSON.stringify(value, null, 2)}\n`, 0o644)
+  inheritOwner(join(root, path))
+}
+
+export const readLedger = (root: string): Ledger => readJson<Ledger>(root, ledgerPath) ?? {}
 
 /** Reads the ledger again, because the developer may have pulled or switched branches meanwhile. */
 export async function saveResults(root: string, results: Ledger): Promise<void> {
   const merged = merge(readLedger(root), results, (path) => path in results || existsSync(join(root, path)))
-  await writeDurably(join(root, ledgerPath), `${JSON.stringify(merged, null, 2)}\n`, 0o644)
-  inheritOwner(join(root, ledgerPath))
+  await writeJson(root, ledgerPath, merged)
+}
+
+export const readFreeze = (root: string): Freeze | undefined => readJson<Freeze>(root, freezePath)
+
+/** Records HEAD as the start of this version's complete pass. */
+export async function freezeHead(root: string, version: string): Promise<Freeze> {
+  const [changed] = uncommittedPaths(root)
+  if (changed)
+    throw new Error(`${changed} has uncommitted changes. Commit or discard them before the freeze.`)
+  const freeze = { version, commit: headOf(root) }
+  await writeJson(root, freezePath, freeze)
+  return freeze
 }
 
 /** Checks out HEAD in `folder`, with the checkout's npm packages. */

@@ -1,12 +1,13 @@
 import { dirname, join } from 'node:path'
 
 export const ledgerPath = 'test/soak/ledger.json'
+export const freezePath = 'test/soak/freeze.json'
 
 /** Every test starts the command line, which reaches nearly all of `src`, so imports cannot narrow these down. */
 const common =
   /^(src|assets|scripts|test\/e2e\/support)\/|^(holdfast|\.npmrc|(package|tsconfig)[^/]*\.json|vitest\.config\.ts)$/
-/** Measurements, and the scripts that choose and record files, affect no result. */
-const ignored = /^bench\/results\.json$|^scripts\/soak[./]/
+/** Results, and the scripts that choose and record files, affect no result. */
+const ignored = /^(bench\/results\.json|docs\/supported\.md)$|^scripts\/soak[./]/
 const guides = /^(docs\/(?!contributing\/)|examples\/)/
 const namesGuides = /['`/](docs|examples)['/]/
 

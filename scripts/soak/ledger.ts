@@ -8,6 +8,8 @@ export interface Entry {
   commit: string
   /** Its inputs differed from that commit. */
   uncommitted?: true
+  /** The commit of the freeze that the tested code contained. */
+  freeze?: string
   inputHash: string
   seed?: number
   /** Includes creating the cluster, if this file did. */

@@ -8,12 +8,13 @@ Runs the areas and files in this checkout, by default all of them.
 
   --for DURATION      run failed and stale files for this long, in a worktree at HEAD
   --status [-o json]  count or list the files by their last result
-  --list              list the areas`
+  --list              list the areas
+  --freeze            begin the complete pass that a release needs, at HEAD`
 
 export class UsageError extends Error {}
 
 export interface Request {
-  action: 'run' | 'status' | 'list' | 'help'
+  action: 'run' | 'status' | 'list' | 'freeze' | 'help'
   /** Areas, and paths of test files. */
   names: string[]
   budgetSeconds?: number
@@ -28,6 +29,7 @@ export function parseRequest(words: readonly string[], env: NodeJS.ProcessEnv): 
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
     if (word === '--help' || word === '-h') return { ...request, action: 'help' }
     if (word === '--list') return { ...request, action: 'list' }
+    if (word === '--freeze') return { ...request, action: 'freeze' }
     if (word === '--status') request.action = 'status'
     else if (word === '--for') request.budgetSeconds = secondsOf(rest.shift() ?? '')
     else if (word === '-o' || word === '--output') {

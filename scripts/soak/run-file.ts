@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { homeFolders } from '../../src/base/system/home.ts'
 import { inheritOwner } from '../../src/base/system/owner.ts'
 import { base } from '../../test/e2e/support/place.ts'
-import { headOf, inputsIn } from './checkout.ts'
+import { headOf, inputsIn, readFreeze } from './checkout.ts'
 import { type Case, type Entry, type Outcome, outcomeOf, type SoakFile, seedOf } from './ledger.ts'
 import { runIn } from './processes.ts'
 
@@ -40,7 +40,7 @@ export async function runFile({ path, area }: SoakFile, run: Run): Promise<FileR
   const report = join(run.scratch, 'report.json')
   rmSync(report, { force: true })
   writeFileSync(outputOf(run), '')
-  const [commit, inputs] = [headOf(root), inputsIn(root)(path)]
+  const [commit, freeze, inputs] = [headOf(root), readFreeze(root)?.commit, inputsIn(root)(path)]
   const hasOnly = /\b(test|it|describe)\.only\b/.test(readFileSync(join(root, path), 'utf8'))
   const vitest = [
     ...['node', 'node_modules/vitest/vitest.mjs', 'run', '--project', `soak-${area}`, path],
@@ -61,6 +61,7 @@ export async function runFile({ path, area }: SoakFile, run: Run): Promise<FileR
   const details = {
     at: new Date().toISOString(),
     commit,
+    freeze,
     ...inputs,
     seed: seedOf(cases),
     seconds: Math.ceil((performance.now() - startedMs) / 1000),

@@ -12,7 +12,13 @@ import {
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { addWorktree, inputsIn, removeWorktrees } from '../../scripts/soak/checkout.ts'
+import {
+  addWorktree,
+  freezeHead,
+  inputsIn,
+  readFreeze,
+  removeWorktrees,
+} from '../../scripts/soak/checkout.ts'
 import { inputsOf } from '../../scripts/soak/inputs.ts'
 import { areas } from '../areas.ts'
 
@@ -126,3 +132,16 @@ test.runIf(process.platform === 'linux')(
     expect([own, killed].filter(existsSync)).toEqual([])
   },
 )
+
+test('a freeze names HEAD, and is refused while code is uncommitted', async () => {
+  const root = repository()
+  write(root, { 'src/unrelated.ts': 'changed' })
+
+  await expect(freezeHead(root, '1.0.0')).rejects.toThrow('src/unrelated.ts')
+  expect(readFreeze(root)).toBeUndefined()
+
+  git(root, 'commit --quiet --all -m Change')
+  await freezeHead(root, '1.0.0')
+
+  expect(readFreeze(root)).toEqual({ version: '1.0.0', commit: git(root, 'rev-parse HEAD').slice(0, 12) })
+})

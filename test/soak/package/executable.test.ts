@@ -20,7 +20,7 @@ const guide = (heading: string) => blocksOf('install').find((block) => block.hea
 const startWith = (file: string, releases: string) =>
   execa(file, ['version'], { env: { HOLDFAST_RELEASES: join(dir, releases) }, reject: false })
 
-beforeAll(() => runIn(project, ['npm', 'run', 'release', '--', '--out', dist]))
+beforeAll(() => runIn(project, ['npm', 'run', 'dist', '--', '--out', dist]))
 afterAll(() => onHost('rm', '-rf', '--one-file-system', dir))
 
 test.each([

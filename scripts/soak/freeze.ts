@@ -1,0 +1,53 @@
+/** What a release needs from the ledger. Everything here is pure. */
+import { type Ledger, type SoakFile, statusOf } from './ledger.ts'
+
+/** The commit at which a release's complete pass began. Only fixes follow it. */
+export interface Freeze {
+  version: string
+  commit: string
+}
+
+/** Whether the file's last run passed, on committed code that contained this freeze. */
+export function hasPassedSince(freeze: Freeze | undefined, ledger: Ledger, path: string): boolean {
+  const entry = ledger[path]
+  return (
+    freeze !== undefined && entry?.result === 'passed' && !entry.uncommitted && entry.freeze === freeze.commit
+  )
+}
+
+interface Candidate {
+  version: string
+  freeze: Freeze | undefined
+  files: readonly SoakFile[]
+  ledger: Ledger
+  uncommitted: readonly string[]
+}
+
+const listLimit = 10
+
+const listed = (paths: readonly string[]): string =>
+  [
+    ...paths.slice(0, listLimit),
+    ...(paths.length > listLimit ? [`and ${paths.length - listLimit} more`] : []),
+  ]
+    .map((line) => `\n  ${line}`)
+    .join('')
+
+/** Why this code cannot be released, and what to do about it. Empty if it can. */
+export function releaseBlockers({ version, freeze, files, ledger, uncommitted }: Candidate): string[] {
+  const changes = uncommitted.length > 0 ? [`Commit or discard these changes:${listed(uncommitted)}`] : []
+  if (freeze?.version !== version)
+    return [
+      ...changes,
+      'This version has not been frozen. Run `npm run soak -- --freeze`, then the whole soak.',
+    ]
+  const missing = files.map(({ path }) => path).filter((path) => !hasPassedSince(freeze, ledger, path))
+  if (missing.length > 0)
+    return [
+      ...changes,
+      `These soak files have not passed since the freeze at ${freeze.commit}. Run \`npm run soak -- --for 3h\`:${listed(missing)}`,
+    ]
+  if (!files.some((file) => statusOf(file, ledger) === 'passed'))
+    return [...changes, 'The code has changed since the last soak. Run the areas that cover the change.']
+  return changes
+}
