@@ -1,4 +1,5 @@
 /** What a release needs from the ledger. Everything here is pure. */
+import { firstOf } from '../../src/spec/nearest.ts'
 import { type Ledger, type SoakFile, statusOf } from './ledger.ts'
 
 /** The commit at which a release's complete pass began. Only fixes follow it. */
@@ -26,10 +27,7 @@ interface Candidate {
 const listLimit = 10
 
 const listed = (paths: readonly string[]): string =>
-  [
-    ...paths.slice(0, listLimit),
-    ...(paths.length > listLimit ? [`and ${paths.length - listLimit} more`] : []),
-  ]
+  firstOf(paths, listLimit)
     .map((line) => `\n  ${line}`)
     .join('')
 

@@ -42,6 +42,10 @@ export const andList = (words: readonly string[]): string => joined(words, 'and'
 export const truncated = (words: readonly string[], most: number): readonly string[] =>
   words.length > most ? [...words.slice(0, most), `${words.length - most} more`] : words
 
+/** The same with "and 3 more", for a list that is joined by punctuation. */
+export const firstOf = (words: readonly string[], most: number): readonly string[] =>
+  truncated(words, most).map((word, at) => (at === most ? `and ${word}` : word))
+
 const joined = (words: readonly string[], last: string): string =>
   words.length < 2 ? (words[0] ?? '') : `${words.slice(0, -1).join(', ')} ${last} ${words.at(-1)}`
 

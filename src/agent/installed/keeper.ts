@@ -5,6 +5,7 @@ import { messageOf } from '../../base/errors.ts'
 import { until } from '../../base/until.ts'
 import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
 import type { Deployment } from '../../kube/api/objects.ts'
+import { firstOf } from '../../spec/nearest.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
 import { sleepUnlessAborted } from '../tick.ts'
 import { decideObject, fingerprintOf, isTakenOver, mayDelete, type Wanted } from './decide.ts'
@@ -181,8 +182,7 @@ export function startKeeper(
 
   function report(): void {
     const problems = [...slots.values()].flatMap(({ problem }) => problem ?? [])
-    const more = problems.length > maxReasons ? [`and ${problems.length - maxReasons} more`] : []
-    const reason = [...problems.slice(0, maxReasons), ...more].join('; ') || undefined
+    const reason = firstOf(problems, maxReasons).join('; ') || undefined
     if (reason !== reported && !signal.aborted) reportWaiting(reason)
     reported = reason
   }

@@ -3,6 +3,7 @@ import { sha256Of } from '../../base/digest.ts'
 import { tryCall } from '../../base/errors.ts'
 import { HostCommandError } from '../../base/exec/host.ts'
 import { formatIpv4 } from '../../spec/cidr.ts'
+import { firstOf } from '../../spec/nearest.ts'
 import { command } from '../command.ts'
 import { print } from '../program.ts'
 
@@ -14,8 +15,7 @@ import { print } from '../program.ts'
 const maxLogged = 10
 
 export function logRestored(changes: readonly string[]): void {
-  const more = changes.length > maxLogged ? `; and ${changes.length - maxLogged} more` : ''
-  if (changes.length > 0) print(`network: restored ${changes.slice(0, maxLogged).join('; ')}${more}`)
+  if (changes.length > 0) print(`network: restored ${firstOf(changes, maxLogged).join('; ')}`)
 }
 
 /** Runs each line even if another one fails. */

@@ -15,7 +15,7 @@ import { whyItStays } from '../../core/plan/volume-history.ts'
 import { volumeOf } from '../../kube/api/node-data.ts'
 import { isTrue, type PersistentVolume } from '../../kube/api/objects.ts'
 import { sharedVolumes } from '../../kube/api/shared-storage.ts'
-import { counted } from '../../spec/nearest.ts'
+import { counted, firstOf } from '../../spec/nearest.ts'
 import { binRetentionOf } from '../../spec/recycle-bin.ts'
 import { type ApiCheck, passed, warned } from './check.ts'
 import type { ApiContext } from './context.ts'
@@ -88,8 +88,7 @@ const awaitsDeletion = (volume: PersistentVolume): boolean =>
   ageMs(volume) > missedAfterMs
 
 function finding(names: readonly string[], describe: (names: string) => string): string[] {
-  const more = names.length > maxNames ? ` and ${names.length - maxNames} more` : ''
-  return names.length > 0 ? [describe(names.slice(0, maxNames).join(', ') + more)] : []
+  return names.length > 0 ? [describe(firstOf(names, maxNames).join(', '))] : []
 }
 
 async function unprotected(

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Problem } from '../../base/errors.ts'
 import { isObject } from '../../base/shape.ts'
+import { firstOf } from '../../spec/nearest.ts'
 import { entryOf } from './common.ts'
 import { type Field, isIgnored, isWithin, type TranslateOptions } from './fields.ts'
 
@@ -86,11 +87,7 @@ export function typeProblem(field: Field): Problem | undefined {
 /** More than any real file has. */
 const maxNamed = 100
 
-function listed(names: readonly string[]): string {
-  const all = [...new Set(names)]
-  const more = all.length > maxNamed ? ` and ${all.length - maxNamed} more` : ''
-  return `${all.slice(0, maxNamed).join(', ')}${more}`
-}
+const listed = (names: readonly string[]): string => firstOf([...new Set(names)], maxNamed).join(', ')
 
 function needlessProblems(fields: readonly Field[]): Problem[] {
   const message = `Holdfast ignores ${listed(fields.map(({ name }) => name))}`

@@ -13,6 +13,7 @@ import {
   onHost,
   parsePod,
 } from '../../../kube/kubeadm/static-pod.ts'
+import { firstOf } from '../../../spec/nearest.ts'
 import { type ListedFile, type Listing, listFiles, type Wanted } from '../host/list-files.ts'
 import { keyHistoryFile, rotationFile, signerFile } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
@@ -261,7 +262,4 @@ export async function compareFiles(
 
 const shownPaths = 8
 
-function someOf(paths: readonly string[]): string {
-  const more = paths.length - shownPaths
-  return `${paths.toSorted().slice(0, shownPaths).join(', ')}${more > 0 ? ` and ${more} more` : ''}`
-}
+const someOf = (paths: readonly string[]): string => firstOf(paths.toSorted(), shownPaths).join(', ')
