@@ -33,10 +33,15 @@ const idOf = (target: object): string => sha256Of(JSON.stringify(target)).slice(
 /** Receives a proxy's error output. `ssh` drops it for shared connections. */
 export const proxyLog = (target: SshTarget, folder: string): string => join(folder, `${idOf(target)}.log`)
 
+/** The socket of a shared connection, unless its path is too long. All have the same length. */
+export function socketOf(target: SshTarget, folder: string, lane = 0): string | undefined {
+  const socket = join(folder, lane === 0 ? idOf(target) : idOf([target, lane]))
+  return Buffer.byteLength(socket) > maxSocketPath ? undefined : socket
+}
+
 /** Options and user for `ssh`. The first value of an option wins, and these precede the user's configuration. */
 export function clientArgs(target: SshTarget, { folder, acceptNewHostKeys }: SshOptions, lane = 0): string[] {
-  // All paths have the same length, so they all fit if the first one does.
-  const socket = join(folder, lane === 0 ? idOf(target) : idOf([target, lane]))
+  const socket = socketOf(target, folder, lane)
   const shared = {
     BatchMode: 'yes',
     ConnectTimeout: connectTimeoutS,
@@ -61,7 +66,7 @@ export function clientArgs(target: SshTarget, { folder, acceptNewHostKeys }: Ssh
     ...login,
     ...optionArgs({
       ControlMaster: 'auto',
-      ControlPath: Buffer.byteLength(socket) > maxSocketPath ? 'none' : configPath(socket),
+      ControlPath: socket ? configPath(socket) : 'none',
       ControlPersist: 60,
       ClearAllForwardings: 'yes',
       RemoteCommand: 'none',

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import type { Duplex } from 'node:stream'
 import { makeFolder } from '../system/files.ts'
+import { afterFirstLogin } from './first-login.ts'
 import { type CommandResult, defaultTimeoutMs, type Host, HostCommandError, type RunOptions } from './host.ts'
 import { sshConfig } from './known-hosts.ts'
 import { runCommand } from './local.ts'
@@ -9,7 +10,7 @@ import { type ProgramFor, relayThrough } from './relay.ts'
 import { remoteFiles } from './remote-files.ts'
 import { runProcess } from './run.ts'
 import { inTurn, startSideSession } from './side-session.ts'
-import { clientArgs, proxyLog, type SshOptions, type SshTarget } from './ssh-client.ts'
+import { clientArgs, proxyLog, type SshOptions, type SshTarget, socketOf } from './ssh-client.ts'
 import {
   afterStart,
   asRoot,
@@ -208,7 +209,10 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
 
   async function run(command: readonly string[], options: RunOptions = {}, inputFd?: number) {
     await sudo.answered()
-    return attempt({ command, options, inputFd }, inputFd === undefined ? knownNeeds() : await findNeeds())
+    if (inputFd !== undefined) await findNeeds()
+    return afterFirstLogin(socketOf(target, folder), () =>
+      attempt({ command, options, inputFd }, knownNeeds()),
+    )
   }
 
   return {
@@ -244,7 +248,9 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
       count(1)
       const argv = ['ssh', ...clientArgs(target, options, lane), '-T', '--', target.address] as const
       const there: ProgramFor = (words) => [...argv, `exec ${words.map(quote).join(' ')}`]
-      return relayThrough(there, address, port, () => count(-1))
+      return afterFirstLogin(socketOf(target, folder, lane), () =>
+        relayThrough(there, address, port, () => count(-1)),
+      )
     },
     connection: (address, port) => ['ssh', '-W', `${address}:${port}`, ...client, '--', target.address],
   }

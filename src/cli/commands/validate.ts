@@ -24,7 +24,7 @@ export function registerValidate(program: CliCommand, cli: Cli): void {
     .subcommand('cluster [NAME]', 'Run all health checks and a smoke test. Exits with 3 if any fails.')
     .withOutput()
     .option('--wait <duration>', 'timeout for all checks to pass', durationMs)
-    .option('--quick', 'skip the smoke test, which starts pods')
+    .option('--quick', "skip the smoke test, which starts pods, and the check of the hosts' next reboot")
     .option('--trial', 'run the smoke test even on a cluster that was only adopted')
     .runOnCluster(async (name, options: ValidateOptions) => {
       if (options.quick && options.trial)

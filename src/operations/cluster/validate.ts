@@ -108,7 +108,7 @@ export async function validateCluster(
   if (!options.withAddons) return results
   const { checkNextBoot, checkSystemComponents } = await import('../diagnosis/check.ts')
   const [ofBoot, ofComponents] = await Promise.all([
-    checkNextBoot(cluster, results, options.isQuick ?? false),
+    options.isQuick ? [] : checkNextBoot(cluster, results),
     checkSystemComponents(operation, cluster, results, seen, options.onDiagnosis),
   ])
   return withLockoutNamed([...results, ...ofBoot, ...ofComponents])

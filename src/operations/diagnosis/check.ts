@@ -15,6 +15,7 @@ import { hasEnded, isPodNetwork } from '../../kube/kubeadm/pod-clients.ts'
 import { shortenMessage } from '../../kube/smoke-test/findings.ts'
 import { maxConcurrentRequests } from '../../kube/smoke-test/pods.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
+import { firstOf } from '../../spec/nearest.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { knownSecrets, redactor } from '../support/redact.ts'
@@ -162,12 +163,11 @@ function errorsOn({ name: node, runtime, kubelet, pods }: HostFacts): ComponentE
 
 /**
  * Warns about what the next reboot of an existing host would break. Other machines get new files when they boot.
- * @param isQuick leaves out the workers
+ * It starts hundreds of processes on each host, which is too much for a check that runs often.
  */
 export async function checkNextBoot(
   { name, cloud, declaration }: Cluster,
   results: readonly CheckResult[],
-  isQuick: boolean,
 ): Promise<CheckResult[]> {
   if (results.some((check) => isApiCheck(check) && !check.ok)) return []
   // A host that is down is reported already, and would hold up the command.
@@ -176,9 +176,7 @@ export async function checkNextBoot(
       (check) =>
         /^(masters|workers)-ready$/.test(check.name) && (!check.ok || check.note) && mentions(check, host),
     )
-  const names = (declaration.cluster.spec.hosts ?? []).flatMap((host) =>
-    (isQuick && host.role === 'node') || isDown(host.name) ? [] : host.name,
-  )
+  const names = (declaration.cluster.spec.hosts ?? []).flatMap((host) => (isDown(host.name) ? [] : host.name))
   if (names.length === 0) return []
   const found = await readBootFindings(name, await Promise.all(names.map((one) => cloud.host(one))))
   const problems = found.flatMap((one, at) =>
@@ -291,6 +289,3 @@ export function describeErrors(errors: readonly ComponentError[]): string {
   })
   return firstOf(entries, max.shown).join('; ')
 }
-
-const firstOf = (all: readonly string[], most: number): readonly string[] =>
-  all.length > most ? [...all.slice(0, most), `and ${all.length - most} more`] : all
