@@ -4,6 +4,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { messageOf } from '../src/base/errors.ts'
 import { version } from '../src/base/version.ts'
 import { areas } from '../test/areas.ts'
+import { passBudgetSeconds, passSeconds } from './soak/budget.ts'
 import {
   addWorktree,
   freezeHead,
@@ -39,12 +40,16 @@ async function selectedIn(root: string, { names }: Request): Promise<SoakFile[]>
 }
 
 async function printStatus(request: Request): Promise<void> {
-  const found = byStatus(await selectedIn(checkout, request), readLedger(checkout))
+  const ledger = readLedger(checkout)
+  const found = byStatus(await selectedIn(checkout, request), ledger)
+  const hours = (seconds: number): string => (seconds / 3600).toFixed(1)
   if (request.isJson) return console.log(JSON.stringify(found, null, 2))
   console.log(`Passed on this code: ${found.passed.length}
 Passed earlier:      ${found['passed-earlier'].length}
 Failed:              ${found.failed.length}
-Never ran:           ${found['never-ran'].length}`)
+Never ran:           ${found['never-ran'].length}
+
+On a fast host, all recorded files take ${hours(passSeconds(ledger))} of the ${hours(passBudgetSeconds)} hours allowed.`)
 }
 
 async function freeze(): Promise<void> {

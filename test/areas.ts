@@ -47,6 +47,12 @@ export const areas: Record<string, string[]> = Object.fromEntries(
   }),
 )
 
+/** They create no machines, and change nothing outside their own temporary folder, so they run side by side. */
+export const withoutMachines: string[] = [
+  'test/soak/{applications,aws-self-test,charts,inspect,power,snapshots}/0-*.test.ts',
+  'test/soak/{aws-worker-zones/*,destinations/0-servers,recovery/etcd-*,snapshots/1-oldest,watching/rules}.test.ts',
+]
+
 export const minutesOf = (area: string): number => listed[area]?.minutes ?? 30
 
 const keyOf = (path: string): string => /\/(\d\d-[^/]*)$/.exec(path)?.[1] ?? `path ${path}`

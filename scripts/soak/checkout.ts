@@ -70,17 +70,18 @@ const leastEstimateMinutes = 10
 
 /** The files of all areas, in order, as that checkout defines them. */
 export async function soakFiles(root: string): Promise<SoakFile[]> {
-  const { areas, inOrder, minutesOf }: typeof import('../../test/areas.ts') = await import(
+  const { areas, inOrder, minutesOf, withoutMachines }: typeof import('../../test/areas.ts') = await import(
     pathToFileURL(join(root, 'test/areas.ts')).href
   )
   const inputs = inputsIn(root)
+  const light = new Set(globSync(withoutMachines, { cwd: root }))
   return Object.entries(areas)
     .flatMap(([area, patterns]) => {
       const paths = globSync(patterns, { cwd: root }).sort(inOrder)
       const estimatedSeconds = 60 * Math.max(leastEstimateMinutes, minutesOf(area) / paths.length)
       return paths.map((path) => ({ path, area, estimatedSeconds, inputHash: inputs(path).inputHash }))
     })
-    .map((file, position) => ({ ...file, position }))
+    .map((file, position) => ({ ...file, position, hasMachines: !light.has(file.path) }))
 }
 
 function readJson<T>(root: string, path: string): T | undefined {

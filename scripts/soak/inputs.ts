@@ -3,9 +3,12 @@ import { dirname, join } from 'node:path'
 export const ledgerPath = 'test/soak/ledger.json'
 export const freezePath = 'test/soak/freeze.json'
 
-/** Every test starts the command line, which reaches nearly all of `src`, so imports cannot narrow these down. */
+/**
+ * Every test starts the command line, which reaches nearly all of `src`, so imports cannot narrow these down. A new
+ * freeze makes every file due again.
+ */
 const common =
-  /^(src|assets|scripts|test\/e2e\/support)\/|^(holdfast|\.npmrc|(package|tsconfig)[^/]*\.json|vitest\.config\.ts)$/
+  /^(src|assets|scripts|test\/e2e\/support)\/|^(holdfast|\.npmrc|(package|tsconfig)[^/]*\.json|vitest\.config\.ts|test\/soak\/freeze\.json)$/
 /** Results, and the scripts that choose and record files, affect no result. */
 const ignored = /^(bench\/results\.json|docs\/supported\.md)$|^scripts\/soak[./]/
 const guides = /^(docs\/(?!contributing\/)|examples\/)/

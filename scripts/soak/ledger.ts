@@ -16,6 +16,8 @@ export interface Entry {
   seconds: number
   /** Of the whole host, because machines are not child processes of the test. */
   cpuSeconds: number
+  /** The processor's model. */
+  cpu?: string
   /** Only after a failure, which ends a file early: how long its last pass took. */
   lastPassSeconds?: number
 }
@@ -29,6 +31,8 @@ export interface SoakFile {
   /** Its position in the order of all areas and their files. */
   position: number
   inputHash: string
+  /** Otherwise it may run next to others of its kind. */
+  hasMachines: boolean
   /** The expected duration until it has passed once. */
   estimatedSeconds: number
 }
@@ -78,7 +82,7 @@ export const firstThatFits = (
  * @param lastPassed the file that has just run, if it passed
  */
 export const inheritsCluster = (file: SoakFile, lastPassed: SoakFile | undefined): boolean =>
-  lastPassed?.area === file.area && lastPassed.position < file.position
+  file.hasMachines && lastPassed?.area === file.area && lastPassed.position < file.position
 
 /** Each file keeps its newer entry. Files that no longer exist lose theirs. The result is sorted by path. */
 export function merge(ledger: Ledger, results: Ledger, exists: (path: string) => boolean): Ledger {

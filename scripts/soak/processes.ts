@@ -8,11 +8,15 @@ const killAfterMs = 10_000
 /** A process that outlives the program may keep its output open. */
 const drainMs = 1_000
 
-interface RunOptions {
+export interface RunOptions {
   /** Stops the program and its children. */
   signal?: AbortSignal
   /** Gets a copy of the output. */
   log?: string
+  /** Only the log gets the output. */
+  isQuiet?: boolean
+  /** Added to this process's environment. */
+  env?: Record<string, string>
 }
 
 /**
@@ -22,7 +26,7 @@ interface RunOptions {
 export async function runIn(
   root: string,
   [program = '', ...words]: readonly string[],
-  { signal, log }: RunOptions = {},
+  { signal, log, isQuiet, env }: RunOptions = {},
 ): Promise<number | null> {
   if (signal?.aborted) return null
   const PATH = [join(root, 'node_modules/.bin'), process.env['PATH']].join(delimiter)
@@ -30,10 +34,10 @@ export async function runIn(
     cwd: root,
     detached: true,
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, PATH, HOLDFAST_E2E_RUNNER: String(process.pid) },
+    env: { ...process.env, PATH, HOLDFAST_E2E_RUNNER: String(process.pid), ...env },
   })
   const copyTo = (stream: NodeJS.WriteStream) => (chunk: Buffer) => {
-    stream.write(chunk)
+    if (!isQuiet) stream.write(chunk)
     try {
       if (log) appendFileSync(log, chunk)
     } catch {

@@ -7,7 +7,7 @@ import { inheritOwner } from '../../src/base/system/owner.ts'
 import { base } from '../../test/e2e/support/place.ts'
 import { headOf, inputsIn, readFreeze } from './checkout.ts'
 import { type Case, type Entry, type Outcome, outcomeOf, type SoakFile, seedOf } from './ledger.ts'
-import { runIn } from './processes.ts'
+import { type RunOptions, runIn } from './processes.ts'
 
 export interface Run {
   /** The checkout or worktree under test. */
@@ -27,6 +27,12 @@ export interface FileResult {
 
 const outputOf = ({ scratch }: Run): string => join(scratch, 'output.log')
 
+/** Such a file shares neither the tests' folder nor the terminal, and cleans up after itself. */
+const apart = ({ scratch }: Run): RunOptions => ({
+  isQuiet: true,
+  env: { TMPDIR: scratch, HOLDFAST_E2E_RUNNER: '' },
+})
+
 const busySeconds = (): number =>
   cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0) / 1000
 
@@ -35,7 +41,10 @@ const busySeconds = (): number =>
  * @returns undefined if it was interrupted
  * @throws if vitest did not get as far as the file
  */
-export async function runFile({ path, area }: SoakFile, run: Run): Promise<FileResult | undefined> {
+export async function runFile(
+  { path, area, hasMachines }: SoakFile,
+  run: Run,
+): Promise<FileResult | undefined> {
   const { root, vitestOptions, signal } = run
   const report = join(run.scratch, 'report.json')
   rmSync(report, { force: true })
@@ -49,8 +58,9 @@ export async function runFile({ path, area }: SoakFile, run: Run): Promise<FileR
   ]
   const [startedMs, busyBefore] = [performance.now(), busySeconds()]
 
-  const code = await runIn(root, vitest, { signal, log: outputOf(run) })
+  const code = await runIn(root, vitest, { signal, log: outputOf(run), ...(!hasMachines && apart(run)) })
 
+  if (!hasMachines) console.log(readFileSync(outputOf(run), 'utf8'))
   if (code === null && signal.aborted) return undefined
   const files: { assertionResults: Case[] }[] = existsSync(report)
     ? JSON.parse(readFileSync(report, 'utf8')).testResults
@@ -66,6 +76,7 @@ export async function runFile({ path, area }: SoakFile, run: Run): Promise<FileR
     seed: seedOf(cases),
     seconds: Math.ceil((performance.now() - startedMs) / 1000),
     cpuSeconds: Math.round(busySeconds() - busyBefore),
+    cpu: cpus()[0]?.model,
   }
   const whyInvalid = Object.entries({
     'its inputs changed while it ran': inputsIn(root)(path).inputHash !== inputs.inputHash,

@@ -1,4 +1,7 @@
+import { mkdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { messageOf } from '../../src/base/errors.ts'
+import { mapLimit } from '../../src/base/pool.ts'
 import { keep } from '../../test/e2e/support/place.ts'
 import { readLedger, saveResults } from './checkout.ts'
 import {
@@ -25,19 +28,44 @@ const preparation = [
   ['node', 'scripts/install-for-tests.ts'],
 ]
 
+/** A file without machines keeps about one core busy. */
+const lanes = [1, 2]
+
 const minutes = (seconds: number): string => `${(seconds / 60).toFixed(1)} min`
 
 /** Runs the files that fit, saves the ledger after each, and prints a summary. @returns whether nothing failed */
 export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<boolean> {
   const ledger = readLedger(soak.checkout)
   const queue = new Set(files)
-  const next = (): SoakFile | undefined =>
-    soak.signal.aborted ? undefined : firstThatFits([...queue], ledger, soak.budgetSeconds - process.uptime())
+  const next = (among = [...queue]): SoakFile | undefined =>
+    soak.signal.aborted ? undefined : firstThatFits(among, ledger, soak.budgetSeconds - process.uptime())
   const results: Record<string, Entry> = {}
   const summary: string[] = []
   let lastPassed: SoakFile | undefined
   let mayHaveClusters = false
   let isOk = true
+  let saving = Promise.resolve('')
+
+  async function runOne(file: SoakFile, run: Run): Promise<void> {
+    queue.delete(file)
+    console.log(`\n== ${file.path} (about ${minutes(expectedSeconds(file, ledger))})`)
+    const result = await runFile(file, run)
+    if (!result) return void queue.add(file)
+    lastPassed = result.outcome === 'failed' ? undefined : file
+    isOk &&= result.outcome !== 'failed'
+    saving = saving.then(() => record(file, result, results, soak))
+    const note = await saving
+    const logs = result.outcome === 'failed' ? `\n  Logs: ${trySaveLogs(file, run)}` : ''
+    summary.push(`${file.path}: ${result.outcome} after ${minutes(result.details.seconds)}${note}${logs}`)
+    console.log(summary.at(-1))
+  }
+
+  async function runWithoutMachines(lane: number): Promise<void> {
+    const run = { ...soak, scratch: join(soak.scratch, String(lane)) }
+    const nextOne = (): SoakFile | undefined => next([...queue].filter(({ hasMachines }) => !hasMachines))
+    mkdirSync(run.scratch, { recursive: true })
+    for (let file = nextOne(); file; file = nextOne()) await runOne(file, run)
+  }
 
   try {
     if (next()) await prepare(soak)
@@ -48,17 +76,8 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
         // That took time, so choose again.
         continue
       }
-      mayHaveClusters = true
-      console.log(`\n== ${file.path} (about ${minutes(expectedSeconds(file, ledger))})`)
-      const result = await runFile(file, soak)
-      if (!result) break
-      queue.delete(file)
-      lastPassed = result.outcome === 'failed' ? undefined : file
-      isOk &&= result.outcome !== 'failed'
-      const note = await record(file, result, results, soak)
-      const logs = result.outcome === 'failed' ? `\n  Logs: ${trySaveLogs(file, soak)}` : ''
-      summary.push(`${file.path}: ${result.outcome} after ${minutes(result.details.seconds)}${note}${logs}`)
-      console.log(summary.at(-1))
+      mayHaveClusters = file.hasMachines
+      await (file.hasMachines ? runOne(file, soak) : mapLimit(lanes, lanes.length, runWithoutMachines))
     }
     if (queue.size > 0)
       summary.push(
@@ -109,9 +128,9 @@ async function record(
   }
 }
 
-function trySaveLogs(file: SoakFile, soak: Soak): string {
+function trySaveLogs(file: SoakFile, run: Run): string {
   try {
-    return saveLogs(file, soak)
+    return saveLogs(file, run)
   } catch (error) {
     return `not saved: ${messageOf(error)}`
   }

@@ -20,7 +20,7 @@ import {
   removeWorktrees,
 } from '../../scripts/soak/checkout.ts'
 import { inputsOf } from '../../scripts/soak/inputs.ts'
-import { areas } from '../areas.ts'
+import { areas, withoutMachines } from '../areas.ts'
 
 const one = 'test/soak/a/one.test.ts'
 const manual = 'test/soak/manual/guides.test.ts'
@@ -30,6 +30,7 @@ const inputs = {
   'package-lock.json': '',
   'scripts/release.ts': '',
   'test/e2e/support/setup.ts': '',
+  'test/soak/freeze.json': '{}',
   [one]: "import { b } from '../b/support.ts'\n// See 'docs/local.md'.",
   'test/soak/a/module/go.mod': '',
   'test/soak/b/support.ts': "import '../../mutations.ts'",
@@ -85,6 +86,15 @@ test('every area has files, and every soak file has one area', () => {
   ).toEqual(globSync('test/soak/**/*.test.ts', { cwd }).sort())
 })
 
+test('no file that runs side by side creates machines', () => {
+  const cwd = join(import.meta.dirname, '../..')
+  const creates = /sharedCluster|Bed\(|startHosts|support\/holdfast\.ts/
+  const paths = globSync(withoutMachines, { cwd })
+
+  expect(paths).not.toEqual([])
+  expect(paths.filter((path) => creates.test(readFileSync(join(cwd, path), 'utf8')))).toEqual([])
+})
+
 test('a test depends on the product and its support files, but not on other tests or the ledger', () => {
   expect(inputsFor(one)).toEqual(Object.keys(inputs).sort())
 })
@@ -138,7 +148,7 @@ test('a freeze names HEAD, and is refused while code is uncommitted', async () =
   write(root, { 'src/unrelated.ts': 'changed' })
 
   await expect(freezeHead(root, '1.0.0')).rejects.toThrow('src/unrelated.ts')
-  expect(readFreeze(root)).toBeUndefined()
+  expect(readFreeze(root)).toEqual({})
 
   git(root, 'commit --quiet --all -m Change')
   await freezeHead(root, '1.0.0')

@@ -21,6 +21,7 @@ const filesNamed = (...paths: string[]): SoakFile[] =>
     area: path.charAt(0),
     position,
     inputHash: 'now',
+    hasMachines: true,
     estimatedSeconds: 600,
   }))
 
@@ -83,6 +84,7 @@ describe('selection', () => {
     expect(inheritsCluster(a1, a3)).toBe(false)
     expect(inheritsCluster(b1, a3)).toBe(false)
     expect(inheritsCluster(a3, undefined)).toBe(false)
+    expect(inheritsCluster({ ...a3, hasMachines: false }, a1)).toBe(false)
   })
 
   test('named files run once, with their area and in its order', () => {

@@ -1,0 +1,30 @@
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { passBudgetSeconds, passSeconds, secondsOnFastHost } from '../../scripts/soak/budget.ts'
+import { readLedger } from '../../scripts/soak/checkout.ts'
+
+const slow = 'Intel(R) Xeon(R) Processor @ 2.00GHz'
+
+test('a whole pass of the soak fits into its budget', () => {
+  const ledger = readLedger(join(import.meta.dirname, '../..'))
+
+  expect(Object.keys(ledger)).not.toEqual([])
+  expect(passSeconds(ledger), 'Shorten or remove a soak test').toBeLessThanOrEqual(passBudgetSeconds)
+})
+
+test.each([
+  ['a busy slow host', { cpu: slow, cpuSeconds: 520 }, 100],
+  ['a slow host that waits half of the time', { cpu: slow, cpuSeconds: 260 }, 180],
+  ['a slow host that only waits', { cpu: slow, cpuSeconds: 0 }, 260],
+  ['an unknown processor', { cpu: 'another', cpuSeconds: 520 }, 260],
+  ['a failure that ended the file early', { cpu: slow, cpuSeconds: 520, lastPassSeconds: 520 }, 200],
+])('260 seconds are converted for %s', (_, entry, seconds) => {
+  expect(secondsOnFastHost({ seconds: 260, ...entry })).toBeCloseTo(seconds)
+})
+
+test('only conformance and the virtual machines count apart', () => {
+  const areas = ['conformance', 'vm', 'hosts-vm', 'hosts', 'recovery']
+  const entries = areas.map((area) => [`test/soak/${area}/one.test.ts`, { seconds: 10, cpuSeconds: 0 }])
+
+  expect(passSeconds(Object.fromEntries(entries))).toBe(20)
+})
