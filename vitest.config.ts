@@ -103,7 +103,6 @@ export default defineConfig({
         test: {
           name: `soak-${area}`,
           include,
-          env: { HOLDFAST_E2E_SOAK: '1' },
           ...sharedCluster,
           // Its slices are independent of each other.
           ...(area === 'conformance' && { bail: 0 }),

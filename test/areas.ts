@@ -5,8 +5,6 @@ import { join } from 'node:path'
 interface Area {
   /** Folders of test/soak besides the one of its name. Any other folder there is an area of its own. */
   folders?: string[]
-  /** Files of test/e2e, without `.test.ts`. `npm test` skips their cases that depend on `isSoak`. */
-  also?: string[]
   /** The expected duration, if it is more than half an hour. */
   minutes?: number
 }
@@ -14,13 +12,11 @@ interface Area {
 const listed: Record<string, Area> = {
   'aws-account': { folders: ['aws-docs', 'aws-self-test'] },
   'aws-master': { folders: ['aws-lost-zone', 'aws-worker-zones'] },
-  changes: { also: ['01-upgrade'] },
-  commands: { folders: ['watching'], also: ['02-verbs', '04-addons', 'haproxy'] },
+  commands: { folders: ['watching'] },
   computers: { folders: ['assets'] },
   conformance: { minutes: 90 },
   fleet: { folders: ['fleet-changes', 'fleet-data'] },
   'fleet-clouds': { folders: ['fleet-aws', 'fleet-hosts'] },
-  'hosts-changes': { folders: ['hosts-clients'], also: ['hosts'] },
   'hosts-create': { folders: ['hosts-installed'] },
   'hosts-healing': { folders: ['power'] },
   'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
@@ -28,10 +24,7 @@ const listed: Record<string, Area> = {
   'hosts-simulation': { minutes: 40 },
   'lived-in': { folders: ['joining'] },
   repair: { folders: ['replacing'] },
-  restore: { also: ['13-recover'] },
 }
-
-const paths = (names: string[] = []): string[] => names.map((name) => `test/e2e/${name}.test.ts`)
 
 const adopted = Object.values(listed).flatMap(({ folders = [] }) => folders)
 const ownFolders = readdirSync(join(import.meta.dirname, 'soak'), { withFileTypes: true })
@@ -41,15 +34,14 @@ const ownFolders = readdirSync(join(import.meta.dirname, 'soak'), { withFileType
 /** The files of each area. */
 export const areas: Record<string, string[]> = Object.fromEntries(
   [...new Set([...Object.keys(listed), ...ownFolders])].sort().map((name) => {
-    const { folders = [], also } = listed[name] ?? {}
-    const inFolders = [name, ...folders].map((folder) => `test/soak/${folder}/**/*.test.ts`)
-    return [name, [...paths(also), ...inFolders]]
+    const folders = [name, ...(listed[name]?.folders ?? [])]
+    return [name, folders.map((folder) => `test/soak/${folder}/**/*.test.ts`)]
   }),
 )
 
 /** They create no machines, and change nothing outside their own temporary folder, so they run side by side. */
 export const withoutMachines: string[] = [
-  'test/soak/{applications,aws-self-test,charts,inspect,power,snapshots}/0-*.test.ts',
+  'test/soak/{applications,aws-self-test,charts,commands,inspect,power,snapshots}/0-*.test.ts',
   'test/soak/{aws-worker-zones/*,destinations/0-servers,recovery/etcd-*,snapshots/1-oldest,watching/rules}.test.ts',
 ]
 

@@ -67,6 +67,7 @@ function cached<T>(compute: (key: string) => T): (key: string) => T {
 
 /** A file may have to create a cluster, however many others share its area's time. */
 const leastEstimateMinutes = 10
+const sharing = /\bsharedCluster\(/
 
 /** The files of all areas, in order, as that checkout defines them. */
 export async function soakFiles(root: string): Promise<SoakFile[]> {
@@ -81,7 +82,12 @@ export async function soakFiles(root: string): Promise<SoakFile[]> {
       const estimatedSeconds = 60 * Math.max(leastEstimateMinutes, minutesOf(area) / paths.length)
       return paths.map((path) => ({ path, area, estimatedSeconds, inputHash: inputs(path).inputHash }))
     })
-    .map((file, position) => ({ ...file, position, hasMachines: !light.has(file.path) }))
+    .map((file, position) => ({
+      ...file,
+      position,
+      hasMachines: !light.has(file.path),
+      sharesCluster: sharing.test(readFileSync(join(root, file.path), 'utf8')),
+    }))
 }
 
 function readJson<T>(root: string, path: string): T | undefined {

@@ -39,7 +39,9 @@ export function releaseBlockers({ version, freeze, files, ledger, uncommitted }:
       ...changes,
       'This version has not been frozen. Run `npm run soak -- --freeze`, then the whole soak.',
     ]
-  const missing = files.map(({ path }) => path).filter((path) => !hasPassedSince(freeze, ledger, path))
+  const missing = files
+    .filter((file) => !hasPassedSince(freeze, ledger, file.path) || statusOf(file, ledger) === 'failed')
+    .map(({ path }) => path)
   if (missing.length > 0)
     return [
       ...changes,

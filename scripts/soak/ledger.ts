@@ -20,6 +20,8 @@ export interface Entry {
   cpu?: string
   /** Only after a failure, which ends a file early: how long its last pass took. */
   lastPassSeconds?: number
+  /** The hashes of the inputs on which it has failed since the freeze. A second try on those counts as failed. */
+  failedOn?: string[]
 }
 
 /** By the file's path in the project. */
@@ -33,6 +35,8 @@ export interface SoakFile {
   inputHash: string
   /** Otherwise it may run next to others of its kind. */
   hasMachines: boolean
+  /** It uses the cluster that the files of its area share. */
+  sharesCluster: boolean
   /** The expected duration until it has passed once. */
   estimatedSeconds: number
 }
@@ -44,8 +48,8 @@ export type Status = (typeof statuses)[number]
 export function statusOf({ path, inputHash }: SoakFile, ledger: Ledger): Status {
   const entry = ledger[path]
   if (!entry) return 'never-ran'
-  if (entry.result === 'failed') return 'failed'
-  return entry.inputHash === inputHash ? 'passed' : 'passed-earlier'
+  if (entry.result === 'failed' || entry.failedOn?.includes(inputHash)) return 'failed'
+  return entry.inputHash === inputHash && !entry.uncommitted ? 'passed' : 'passed-earlier'
 }
 
 export function byStatus(files: readonly SoakFile[], ledger: Ledger): Record<Status, string[]> {
@@ -78,11 +82,22 @@ export const firstThatFits = (
 
 /**
  * Every file can create its own cluster, and can take over one from the files before it in its area. Nothing else is
- * safe: `01-upgrade` needs a cluster of the former version, and the last files of an area change theirs for good.
+ * safe: the last files of an area change theirs for good. A cluster that the file does not use would slow it down.
  * @param lastPassed the file that has just run, if it passed
  */
 export const inheritsCluster = (file: SoakFile, lastPassed: SoakFile | undefined): boolean =>
-  file.hasMachines && lastPassed?.area === file.area && lastPassed.position < file.position
+  file.sharesCluster && lastPassed?.area === file.area && lastPassed.position < file.position
+
+function withHistory(entry: Entry, former: Entry | undefined): Entry {
+  const failedOn = former?.freeze === entry.freeze ? former?.failedOn : undefined
+  if (entry.result === 'passed' && !failedOn?.includes(entry.inputHash)) return { ...entry, failedOn }
+  return {
+    ...entry,
+    result: 'failed',
+    lastPassSeconds: former?.result === 'passed' ? former.seconds : former?.lastPassSeconds,
+    failedOn: [...new Set([...(failedOn ?? []), entry.inputHash])],
+  }
+}
 
 /** Each file keeps its newer entry. Files that no longer exist lose theirs. The result is sorted by path. */
 export function merge(ledger: Ledger, results: Ledger, exists: (path: string) => boolean): Ledger {
@@ -90,9 +105,7 @@ export function merge(ledger: Ledger, results: Ledger, exists: (path: string) =>
   for (const [path, entry] of Object.entries(results)) {
     const former = ledger[path]
     if (former && former.at >= entry.at) continue
-    const lastPassSeconds = former?.result === 'passed' ? former.seconds : former?.lastPassSeconds
-    merged[path] =
-      entry.result === 'failed' && lastPassSeconds !== undefined ? { ...entry, lastPassSeconds } : entry
+    merged[path] = withHistory(entry, former)
   }
   return Object.fromEntries(
     Object.entries(merged)
@@ -123,12 +136,13 @@ export function seedOf(cases: readonly Case[]): number | undefined {
 
 /** Any other option of vitest may leave out tests, or change their verdict. */
 const harmlessOption = /^--(reporter|bail|silent|(no-)?color|hideSkippedTests|logHeapUsage)(=|$)/
-/** The first three shorten a search. A kept cluster may come from other code, and a real AWS account skips faults. */
+/** The first three shorten a search. A kept cluster or VM may come from other code, and a real AWS account skips faults. */
 const limitingVariables = [
   'HEALING_RUNS',
   'HEALING_MINUTES',
   'SEEDS',
   'HOLDFAST_E2E_KEEP',
+  'HOLDFAST_TEST_VM',
   'HOLDFAST_TEST_AWS_BUCKET',
 ]
 

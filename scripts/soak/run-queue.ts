@@ -122,6 +122,7 @@ async function record(
   results[path] = { result: outcome, ...details }
   try {
     await saveResults(checkout, results)
+    if (readLedger(checkout)[path]?.result !== outcome) return ', but it has failed on this code before'
     return details.uncommitted ? ', on uncommitted changes' : ''
   } catch (error) {
     return ` (not saved yet: ${messageOf(error)})`

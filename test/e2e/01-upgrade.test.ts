@@ -4,14 +4,12 @@ import { beforeAll, expect, test } from 'vitest'
 import { parseAllDocuments, stringify } from 'yaml'
 import { kubernetes } from '../../src/base/constants.ts'
 import { nodes, type Target, targetOf } from './support/client.ts'
-import { everythingHasVersion, inTime, nothingLost } from './support/expectations.ts'
+import { everythingHasVersion, nothingLost } from './support/expectations.ts'
 import { followHoldfast, holdfast, mustRun } from './support/holdfast.ts'
 import { idsOf, inventory } from './support/machines.ts'
-import { base, clusterName, isSoak } from './support/place.ts'
+import { base, clusterName } from './support/place.ts'
 import { formerVersion, sharedCluster } from './support/state.ts'
 import { startWriter } from './support/writer.ts'
-
-const soak = test.runIf(isSoak)
 
 let target: Target
 
@@ -57,7 +55,6 @@ test('an upgrade stops when a machine is late, continues, survives a kill, and r
   const writes = await writer.stop()
   console.log(`upgraded: ${JSON.stringify({ ...writes, lost: writes.lost.length })}`)
   nothingLost(writes, 200)
-  inTime(writes.longestGapMs, 1_500)
   const after = await idsOf('master')
   expect(after.filter((id) => before.includes(id))).toEqual([])
   expect(after).toContain(afterFirst.find((id) => !before.includes(id)))
@@ -68,14 +65,14 @@ test('an upgrade stops when a machine is late, continues, survives a kill, and r
   await everythingHasVersion(target, kubernetes.defaultVersion)
 })
 
-soak('a downgrade is refused', async () => {
+test('a downgrade is refused', async () => {
   const { code, err } = await holdfast([...upgrade, '--kubernetes-version', formerVersion])
 
   expect(code).toBe(2)
   expect(err).toContain(`cannot be downgraded from ${kubernetes.defaultVersion}`)
 })
 
-soak('a changed label alone makes the masters outdated', async () => {
+test('a changed label alone makes the masters outdated', async () => {
   await declareLabel('master', 'no')
   const plan = await mustRun(['rolling-update', 'cluster', clusterName])
   await declareLabel('master', 'yes')

@@ -1,12 +1,9 @@
 import { existsSync } from 'node:fs'
-import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
-import { get } from 'node:https'
-import { tmpdir } from 'node:os'
+import { readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { identityOf } from '../../src/base/exec/process.ts'
-import { type Home, resolveHome } from '../../src/base/system/home.ts'
 import {
   balancerState,
   closeDeadSessions,
@@ -15,90 +12,26 @@ import {
   setTargets,
   stopBalancer,
 } from '../../src/clouds/local/network/balancer.ts'
-import type { LocalCluster } from '../../src/clouds/local/types.ts'
 import { queryHaproxy } from '../../src/kube/balancer/haproxy-admin.ts'
-import { isSoak } from './support/place.ts'
-import { type FakeApiserver, fakeApiserver } from './support/tls-server.ts'
-
-const soak = test.runIf(isSoak)
-
-// Loopback addresses of this process's own: others may run the same test at the same time.
-const range = `127.77.${1 + (process.pid % 250)}`
-const endpoint = { address: `${range}.9`, port: 16443 }
-const cluster: LocalCluster = { name: 'try', index: 0, endpoint, groups: {} }
-const one = { name: 'one', address: `${range}.1` }
-const two = { name: 'two', address: `${range}.2` }
-
-/** Asks through the endpoint on a new connection. */
-const ask = (path = '/', timeoutMs = 1_000): Promise<string> =>
-  new Promise((resolve, reject) => {
-    const options = {
-      ...endpoint,
-      host: endpoint.address,
-      path,
-      rejectUnauthorized: false,
-      agent: false,
-      timeout: timeoutMs,
-    }
-    const request = get(options, (response) => {
-      let text = ''
-      response.on('data', (chunk: Buffer) => {
-        text += chunk.toString()
-      })
-      response.on('end', () => resolve(text))
-      response.on('error', reject)
-    })
-    request.on('timeout', () => request.destroy(new Error('timeout')))
-    request.on('error', reject)
-  })
-
-async function until(what: () => Promise<boolean>, timeoutMs = 3_000): Promise<number> {
-  const start = performance.now()
-  while (!(await what())) {
-    if (performance.now() - start > timeoutMs) throw new Error(`not within ${timeoutMs} ms`)
-    await sleep(10)
-  }
-  return performance.now() - start
-}
-
-const answers = async (times: number): Promise<Set<string>> => {
-  const seen = new Set<string>()
-  for (let index = 0; index < times; index++) seen.add(await ask())
-  return seen
-}
-
-/** A server that has just come up gets few connections. */
-const reaches = (name: string): Promise<number> => until(async () => (await ask()) === name, 20_000)
+import {
+  answers,
+  ask,
+  cluster,
+  endpoint,
+  folder,
+  home,
+  one,
+  reaches,
+  releaseAfter,
+  servers,
+  two,
+  up,
+  useHaproxy,
+} from './support/haproxy.ts'
+import { fakeApiserver } from './support/tls-server.ts'
 
 describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers', () => {
-  let folder: string
-  let home: Home
-  let servers: FakeApiserver[]
-
-  const up = async (names: string[]) =>
-    until(async () => {
-      const state = await balancerState(home, cluster)
-      const ready = state?.servers.filter((server) => server.state === 'up').map((server) => server.name)
-      return JSON.stringify(ready?.sort()) === JSON.stringify(names)
-    })
-
-  async function releaseAfter(ms: number): Promise<void> {
-    await sleep(ms)
-    for (const server of servers) server.release()
-  }
-
-  beforeEach(async () => {
-    folder = await mkdtemp(join(tmpdir(), 'hf-balancer-'))
-    // The cache is the user's: HAProxy is the one of the machines' root.
-    home = { ...resolveHome({ HOLDFAST_HOME: folder }), cache: resolveHome().cache }
-    servers = [await fakeApiserver('one', one.address, 6443), await fakeApiserver('two', two.address, 6443)]
-  })
-
-  afterEach(async () => {
-    await stopBalancer(home, cluster)
-    for (const server of servers) await server.stop().catch(() => {})
-    await rm(folder, { recursive: true, force: true })
-  })
+  useHaproxy()
 
   test('spreads connections, moves off a dead server and comes back gradually once it is ready', async () => {
     await ensureBalancer(home, cluster, [one, two])
@@ -194,74 +127,6 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
     ])
     expect(stats).toMatch(/^apiservers-patient,a,.*,DOWN,/m)
   })
-
-  soak(
-    'cuts nothing through a server that is slow for a moment, and all of it through one that stays silent',
-    async () => {
-      await ensureBalancer(home, cluster, [one])
-      await up(['one'])
-      const watch = ask('/watch', 20_000).then(
-        () => 'ended well',
-        () => 'cut',
-      )
-      await sleep(50)
-      await setTargets(home, cluster, [one, two])
-      await up(['one', 'two'])
-      const [first] = servers
-      if (first) first.checkTakesMs = 1_000
-      await up(['two'])
-
-      await sleep(1_500)
-      await closeDeadSessions(home, cluster)
-      expect(await Promise.race([watch, sleep(200, 'goes on')])).toBe('goes on')
-
-      await sleep(3_000)
-      await closeDeadSessions(home, cluster)
-      expect(await Promise.race([watch, sleep(1_000, 'goes on')])).toBe('cut')
-    },
-  )
-
-  soak(
-    'goes on to servers that are all too slow for their checks, and cuts nothing; never to one that is not ready',
-    async () => {
-      await ensureBalancer(home, cluster, [one, two])
-      await up(['one', 'two'])
-      for (const server of servers) {
-        server.handshakeTakesMs = 2_000
-        server.checkTakesMs = 1_000
-      }
-      await up([])
-      // Longer than two of the patient checks.
-      await sleep(12_000)
-      const watch = ask('/watch', 30_000).then(
-        () => 'ended well',
-        () => 'cut',
-      )
-
-      const slowAnswers = async () => new Set(await Promise.all([1, 2, 3, 4].map(() => ask('/', 5_000))))
-      expect(await slowAnswers()).toEqual(new Set(['one', 'two']))
-      await sleep(1_100)
-      await closeDeadSessions(home, cluster)
-      expect(await Promise.race([watch, sleep(200, 'goes on')])).toBe('goes on')
-
-      const [first, second] = servers
-      if (first) first.ready = false
-      await until(async () => !(await slowAnswers()).has('one'), 20_000)
-
-      if (second) Object.assign(second, { handshakeTakesMs: 0, checkTakesMs: 0 })
-      await up(['two'])
-      expect(await answers(4)).toEqual(new Set(['two']))
-      if (second) second.ready = false
-      await until(
-        () =>
-          ask().then(
-            () => false,
-            () => true,
-          ),
-        12_000,
-      )
-    },
-  )
 
   test('is found again, is started once, keeps its files to itself and leaves nothing', async () => {
     await ensureBalancer(home, cluster, [one])

@@ -11,6 +11,7 @@ import {
   outcomeOf,
   type SoakFile,
   seedOf,
+  statusOf,
 } from '../../scripts/soak/ledger.ts'
 import { parseRequest, select, UsageError } from '../../scripts/soak/request.ts'
 
@@ -22,6 +23,7 @@ const filesNamed = (...paths: string[]): SoakFile[] =>
     position,
     inputHash: 'now',
     hasMachines: true,
+    sharesCluster: true,
     estimatedSeconds: 600,
   }))
 
@@ -84,7 +86,7 @@ describe('selection', () => {
     expect(inheritsCluster(a1, a3)).toBe(false)
     expect(inheritsCluster(b1, a3)).toBe(false)
     expect(inheritsCluster(a3, undefined)).toBe(false)
-    expect(inheritsCluster({ ...a3, hasMachines: false }, a1)).toBe(false)
+    expect(inheritsCluster({ ...a3, sharesCluster: false }, a1)).toBe(false)
   })
 
   test('named files run once, with their area and in its order', () => {
@@ -126,8 +128,23 @@ describe('merging', () => {
       a: entry('passed', 1),
     })
 
-    expect(failed).toEqual({ a: { ...second.a, lastPassSeconds: 100 } })
-    expect(merge(failed, { a: entry('passed', 4) }, exists)).toEqual({ a: entry('passed', 4) })
+    expect(failed).toEqual({ a: { ...second.a, lastPassSeconds: 100, failedOn: ['earlier'] } })
+  })
+
+  test('a failure stands until the code changes, and again if that change is taken back', () => {
+    const [file] = filesNamed('a')
+    const statusAfter = (inputHash: string, ...runs: Entry[]) =>
+      statusOf(
+        { ...file, inputHash },
+        runs.reduce((ledger, a) => merge(ledger, { a }, exists), {}),
+      )
+    const [failure, fix] = [entry('failed', 1), entry('passed', 2, { inputHash: 'fixed' })]
+
+    expect(statusAfter('other', failure, entry('passed', 2))).toBe('failed')
+    expect(statusAfter('fixed', failure, fix)).toBe('passed')
+    expect(statusAfter('earlier', failure, fix)).toBe('failed')
+    expect(statusAfter('other', failure, fix, entry('passed', 3))).toBe('failed')
+    expect(statusAfter('fixed', failure, { ...fix, uncommitted: true })).toBe('passed-earlier')
   })
 })
 

@@ -2,7 +2,6 @@ import { expect } from 'vitest'
 import { componentVersions } from '../../../src/assets/versions.ts'
 import { get, nodes, type Target } from './client.ts'
 import { machinesOf, members } from './machines.ts'
-import { isSoak } from './place.ts'
 import { eventually } from './wait.ts'
 import type { Writes } from './writer.ts'
 
@@ -12,9 +11,9 @@ import type { Writes } from './writer.ts'
  */
 export const slack = Number(process.env.HOLDFAST_E2E_SLACK ?? 3)
 
-/** Only soaks judge how long a cluster takes: `npm test` must also pass on a host that is busy with other things. */
+/** For the soak only: `npm test` must also pass on a host that is busy with other things. */
 export function inTime(ms: number, boundMs: number): void {
-  if (isSoak) expect(ms).toBeLessThan(boundMs * slack)
+  expect(ms).toBeLessThan(boundMs * slack)
 }
 
 /** Nothing that was acknowledged is gone, and the client really wrote. */

@@ -9,7 +9,6 @@ import { get, type KubeList, type Target } from './client.ts'
 import { isNearStall, watchDisk } from './disk.ts'
 import { followAt, type OnLine, runAt } from './operator.ts'
 import { beyondHandOver, beyondOverload } from './overload.ts'
-import { isSoak } from './place.ts'
 import { watchProcessors } from './processors.ts'
 import type { HostKind } from './ssh-host-root.ts'
 import { restartHost, startHosts, stopHosts, type TestHost } from './ssh-hosts.ts'
@@ -137,10 +136,13 @@ const longestPauseMs = 3_000
 
 /**
  * Writes until the returned function is called. Only while this host's processors or disk hold the machines up may
- * writes pause. Requests may fail at a hand-over of etcd's lead. `npm test` also excuses those that run out of time
- * meanwhile.
+ * writes pause. Requests may fail at a hand-over of etcd's lead.
+ * @param excusesOverload also excuses requests that run out of time meanwhile, for `npm test`
  */
-export async function watchForOutage(target: Target): Promise<() => Promise<void>> {
+export async function watchForOutage(
+  target: Target,
+  { excusesOverload = false } = {},
+): Promise<() => Promise<void>> {
   const [writer, endDisk, endProcessors] = [
     await startWriter(target, restartKubeletAfterMs),
     await watchDisk(),
@@ -155,7 +157,7 @@ export async function watchForOutage(target: Target): Promise<() => Promise<void
     expect(writes.lost).toEqual([])
     const wasHeldUp = (fromMs: number, toMs: number) =>
       wasSaturated(fromMs, toMs) || isNearStall(fromMs, stalls)
-    const counted = beyondHandOver(isSoak ? writes.runs : beyondOverload(writes, wasHeldUp))
+    const counted = beyondHandOver(excusesOverload ? beyondOverload(writes, wasHeldUp) : writes.runs)
     const evidence = [
       ...counted.map((run) => `${describeRun(run)}; overloaded: ${wasHeldUp(run.fromMs, run.toMs + 1_000)}`),
       `${writes.runs.length - counted.length} more runs were excused`,

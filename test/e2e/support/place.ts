@@ -30,9 +30,6 @@ export const home = () => ({
 /** With KEEP the cluster stays for the next run: for working on these tests. */
 export const keep = process.env.HOLDFAST_E2E_KEEP === '1'
 
-/** `npm run soak` also runs the cases that take long and rarely find anything. */
-export const isSoak = process.env.HOLDFAST_E2E_SOAK === '1'
-
 /** The existing kubeconfig, with an unrelated context, comments and its own order. */
 export const kubeconfigBefore = `# my clusters
 apiVersion: v1

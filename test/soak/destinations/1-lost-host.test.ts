@@ -7,7 +7,7 @@ import type { Backup } from '../../../src/state/backups/backup.ts'
 import { scratch } from '../../assets/scratch.ts'
 import { call, ensure, type Target, targetIn, targetOf } from '../../e2e/support/client.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
-import { assets } from '../../e2e/support/kubectl.ts'
+import { assets, mustKubectl } from '../../e2e/support/kubectl.ts'
 import { applicationAddress, deployApplication } from '../../e2e/support/lived-in-application.ts'
 import { base, clusterName, homeFolder, project } from '../../e2e/support/place.ts'
 import { loadProbeWhileRestoring, worksAfterRestore } from '../../e2e/support/restored.ts'
@@ -20,6 +20,7 @@ const keyFile = join(base, 'backup.key')
 
 let server: S3Server
 let backup: Backup
+let token: string
 let revoked: Target
 
 function giveKey(): void {
@@ -39,6 +40,7 @@ beforeAll(async () => {
   server = await startMinio()
   await sharedCluster()
   await ensure(targetOf(clusterName), secrets, { metadata: { name: 'treasure' }, stringData: { is: 'gold' } })
+  token = (await mustKubectl(['create', 'token', 'default'])).trim()
   revoked = targetIn(await mustRun(['export', 'kubeconfig', clusterName, '--print']))
   writeFileSync(keyFile, await mustRun(['export', 'backup-key']))
 })
@@ -113,6 +115,8 @@ test('the host is lost: the bucket brings back an older backup, but not what was
     Buffer.from('gold').toString('base64'),
   )
   expect((await call(revoked, 'GET', `${secrets}/treasure`)).status).toBe(403)
+  // It has its former address, CA and key for tokens.
+  expect((await call({ server: revoked.server, ca: revoked.ca, token }, 'GET', '/api')).status).toBe(200)
   await mustBeWell()
   expect(await mustRun(['validate', 'cluster', clusterName, '--quick'])).toContain('shop/files-shop-0')
   const events = await call(target, 'GET', '/api/v1/namespaces/shop/events?fieldSelector=reason%3DDataLost')

@@ -3,16 +3,17 @@ import { beforeAll, expect, test } from 'vitest'
 import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
 import { apiserverPort, loadBalancer } from '../../aws-emulator/load-balancer.ts'
 import { sh } from '../../e2e/support/administrator.ts'
-import { type Target, targetIn } from '../../e2e/support/client.ts'
+import { call, type Target, targetIn } from '../../e2e/support/client.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
 import { convertTo, hostBed } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { followAt } from '../../e2e/support/operator.ts'
+import { mastersOf } from '../../e2e/support/pool.ts'
 import { allowOnBridge, restartHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 
-/** Faults during and after the conversion of a kubeadm cluster. `npm run soak` runs them. */
+/** Faults during and after the conversion of a kubeadm cluster. */
 const bed = hostBed('abcde')
 const { host, address, start, run } = bed
 let old: Target
@@ -67,6 +68,44 @@ test("without its data, a master's etcd does not start, and rejoins on request",
 
   await run(['update', 'cluster', 'shop', '--yes'])
   await works()
+})
+
+test('watches through the apiserver of a member that hangs are cut, and no others', async () => {
+  const throughB = { ...old, server: `https://${host('b').address}:6443` }
+  const [path, watches] = ['/api/v1/namespaces/default/secrets?watch=1&timeoutSeconds=60', 30]
+  let cut = 0
+  for (let count = 0; count < watches; count++) {
+    call(throughB, 'GET', path, undefined, 90_000).catch(() => cut++)
+    await sleep(50)
+  }
+
+  await sh(host('c'), 'pkill -STOP -x etcd')
+
+  await eventually('watches are cut', 45_000, async () => expect(cut).toBeGreaterThan(0))
+  expect(cut).toBeLessThan(watches)
+  await sh(host('c'), 'pkill -CONT -x etcd')
+  await works()
+})
+
+test('components stop, even if kubelet restarts, but none that a quorum needs', async () => {
+  const component = (...words: string[]) => ['component', ...words, '--name', 'shop']
+  await run(component('stop', 'kube-scheduler', '--on', 'host-c'))
+  await run(component('stop', 'kubelet', '--on', 'host-d'))
+  const isRunning = (index: number, program: string) =>
+    bed.hosts[index]?.host.run(['pgrep', '-x', program]).then(
+      () => true,
+      () => false,
+    )
+  await bed.hosts[2]?.host.run(['systemctl', 'restart', 'kubelet'])
+  await bed.hosts[3]?.host.run(['systemctl', 'start', 'kubelet'])
+
+  const refused = await start(component('stop', 'etcd', '--on', 'host-a', '--on', 'host-b'))
+
+  expect(refused).toMatchObject({ code: 1 })
+  expect(refused.said).toContain('--force')
+  expect([await isRunning(2, 'kube-scheduler'), await isRunning(3, 'kubelet')]).toEqual([false, false])
+  expect(await run(component('start'))).toMatch(/host-c +kube-scheduler +ready/)
+  expect([await isRunning(2, 'kube-scheduler'), await isRunning(3, 'kubelet')]).toEqual([true, true])
 })
 
 /** As kubelet reaches the API: ten requests in a row, each on its own connection. */
@@ -143,4 +182,16 @@ test('a dead master is replaced by the host that the operator names', async () =
   await works()
   expect(await members()).toBe('abe')
   nothingLost(await writer.stop(), 100)
+})
+
+test('that master comes back and becomes a worker, and a reset leaves only its data and backups', async () => {
+  await restartHost(bed.home, host('c'))
+
+  await run(convertTo('abe'))
+  expect(await mastersOf(old)).toEqual(['host-a', 'host-b', 'host-e'])
+  await run(['host', 'reset', 'host-c', '--yes'])
+
+  const files =
+    'find /etc/kubernetes /var/lib/holdfast -type f ! -path "*/etcd-2*" ! -path "*/etcd-backups/*" 2>/dev/null || :'
+  expect(await sh(host('c'), files)).toBe('')
 })

@@ -12,7 +12,8 @@ import { etcdBinaries, freePort, killChild } from '../../e2e/support/etcd.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
 const quotaBytes = 16 * 2 ** 20
-const megabyte = 'x'.repeat(2 ** 20)
+/** Each commit copies a page with several values. Larger ones would fill the file with those copies instead of data. */
+const value = 'x'.repeat(2 ** 16)
 
 let folder: string
 let child: ChildProcess
@@ -59,7 +60,7 @@ afterAll(async () => {
 })
 
 async function fill(keyOf: (index: number) => string): Promise<void> {
-  for (let index = 0; index < 40; index += 1) await client.put(keyOf(index), megabyte)
+  for (let index = 0; index < 640; index += 1) await client.put(keyOf(index), value)
 }
 
 test('an etcd that is full of old revisions takes writes again, although another seat is silent', async () => {

@@ -1,20 +1,26 @@
 import { request } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
-import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/base/constants.ts'
-import { attachDisk, holdersOfDisk } from './support/attached-disk.ts'
-import { call, ensure, get, type KubeList, type Pod, type Target, targetOf } from './support/client.ts'
-import { slack } from './support/expectations.ts'
-import { askJson, mustRun } from './support/holdfast.ts'
-import { mustKubectl } from './support/kubectl.ts'
-import { cloud, inside, inventory } from './support/machines.ts'
-import { clusterName, isSoak } from './support/place.ts'
-import { deployProbe } from './support/probe.ts'
-import { mustBeWell, sharedCluster } from './support/state.ts'
-import { defined, eventually } from './support/wait.ts'
-
-const soak = test.runIf(isSoak)
+import { componentVersions } from '../../../src/assets/versions.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
+import { attachDisk, holdersOfDisk } from '../../e2e/support/attached-disk.ts'
+import {
+  call,
+  ensure,
+  get,
+  type KubeList,
+  type Pod,
+  type Target,
+  targetOf,
+} from '../../e2e/support/client.ts'
+import { slack } from '../../e2e/support/expectations.ts'
+import { askJson, mustRun } from '../../e2e/support/holdfast.ts'
+import { mustKubectl } from '../../e2e/support/kubectl.ts'
+import { cloud, inside, inventory } from '../../e2e/support/machines.ts'
+import { clusterName } from '../../e2e/support/place.ts'
+import { deployProbe } from '../../e2e/support/probe.ts'
+import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
+import { defined, eventually } from '../../e2e/support/wait.ts'
 
 let target: Target
 /** The address of the Service `web`, and the machine that carries it, which will be killed. */
@@ -116,7 +122,7 @@ test('a claim gets a volume, which a pod of any user can write to', async () => 
   )
 })
 
-soak('metrics: kubectl top answers, and an autoscaler gets them', async () => {
+test('metrics: kubectl top answers, and an autoscaler gets them', async () => {
   await ensure(target, '/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers', {
     apiVersion: 'autoscaling/v2',
     kind: 'HorizontalPodAutoscaler',
@@ -146,25 +152,22 @@ soak('metrics: kubectl top answers, and an autoscaler gets them', async () => {
   })
 })
 
-soak(
-  'a machine is killed: the address moves within 3 s, and the pod finds its data on another machine',
-  async () => {
-    await attachDisk(target, carrier)
-    const killed = performance.now()
-    await cloud().power(carrier, 'kill')
-    while (!(await ask().catch(() => ''))) await sleep(50)
-    const movedMs = performance.now() - killed
+test('a machine is killed: the address moves within 3 s, and the pod finds its data on another machine', async () => {
+  await attachDisk(target, carrier)
+  const killed = performance.now()
+  await cloud().power(carrier, 'kill')
+  while (!(await ask().catch(() => ''))) await sleep(50)
+  const movedMs = performance.now() - killed
 
-    expect(movedMs).toBeLessThan(3_000 * slack)
-    const found = await eventually('the data is there', 60_000, () =>
-      etcdctl('get', 'canary', '--print-value-only'),
-    )
-    expect(found.trim()).toBe('sings')
-    expect((await podOfStore()).spec.nodeName).not.toBe(carrier)
-    // Otherwise it is Kubernetes that frees it, after six minutes.
-    await eventually('its disk is free', 60_000, async () => expect(await holdersOfDisk(target)).toEqual([]))
-  },
-)
+  expect(movedMs).toBeLessThan(3_000 * slack)
+  const found = await eventually('the data is there', 60_000, () =>
+    etcdctl('get', 'canary', '--print-value-only'),
+  )
+  expect(found.trim()).toBe('sings')
+  expect((await podOfStore()).spec.nodeName).not.toBe(carrier)
+  // Otherwise it is Kubernetes that frees it, after six minutes.
+  await eventually('its disk is free', 60_000, async () => expect(await holdersOfDisk(target)).toEqual([]))
+})
 
 test('what a deleted claim stored stays in the recycle bin until that is emptied', async () => {
   const name = (await get(target, inDefault('persistentvolumeclaims/store'))).spec.volumeName

@@ -15,7 +15,7 @@ import {
   targetOf,
 } from '../../e2e/support/client.ts'
 import { nothingStale } from '../../e2e/support/expectations.ts'
-import { mustRun } from '../../e2e/support/holdfast.ts'
+import { mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { inside, machinesOf } from '../../e2e/support/machines.ts'
 import { clusterName, home } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
@@ -50,8 +50,14 @@ async function nobodyMayJoin(): Promise<void> {
   })
 }
 
-test('a second worker joins by itself, and after that no join token is left', async () => {
-  await mustRun(['up', clusterName, '--workers', '2'])
+test('after an edit and an update, a second worker joins, and no join token is left', async () => {
+  const env = { EDITOR: 'sed -i /size:/s/1/2/' }
+  expect((await startHoldfast(['edit', 'ig', 'nodes', '--name', clusterName], 30_000, env).done).code).toBe(0)
+  expect(await mustRun(['update', 'cluster', clusterName])).toMatch(/nodes/)
+  expect(await machinesOf('node')).toHaveLength(1)
+
+  await mustRun(['update', 'cluster', clusterName, '--yes'])
+  await mustBeWell()
 
   const workers = await machinesOf('node')
   expect(workers).toHaveLength(2)

@@ -3,6 +3,8 @@ import { beforeAll, expect, test } from 'vitest'
 import { parseUsage, usageScript } from '../../../bench/agent.ts'
 import { slack } from '../../e2e/support/expectations.ts'
 import { inside, inventory } from '../../e2e/support/machines.ts'
+import { expectConformance } from '../../e2e/support/operator.ts'
+import { clusterName, homeFolder } from '../../e2e/support/place.ts'
 import { sharedCluster } from '../../e2e/support/state.ts'
 
 beforeAll(async () => {
@@ -27,3 +29,5 @@ test('the agent of each machine stays small, and uses little of a processor', as
     expect(last.cpuSeconds - (first?.cpuSeconds ?? 0)).toBeLessThan((seconds / 100) * slack)
   }
 })
+
+test('the cloud and the control plane keep their contracts', () => expectConformance(homeFolder, clusterName))
