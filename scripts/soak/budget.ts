@@ -5,15 +5,17 @@ export const passBudgetSeconds = 6 * 3600
 
 const cores = 2
 
-/** How many times the fast host's CPU time a processor needs for `up`, from the benchmark. Others count as fast. */
-const slowdowns: Readonly<Record<string, number>> = { 'Intel(R) Xeon(R) Processor @ 2.00GHz': 2.6 }
+/** Derived from `up`, which took 37 s of CPU time on the benchmark's EPYC, and 53 s on a host whose sample took 8.1 ms. */
+const fastSampleMs = 5.7
 
 const countsApart = /^test\/soak\/(conformance|vm|hosts-vm)\//
 
 /** Only the share of the time in which the cores were busy gets shorter. */
-export function secondsOnFastHost({ seconds, cpuSeconds, cpu = '', lastPassSeconds = 0 }: Entry): number {
+export function secondsOnFastHost({ seconds, cpuSeconds, sampleMs = 0, lastPassSeconds = 0 }: Entry): number {
   const busyShare = Math.min(1, cpuSeconds / cores / seconds)
-  return Math.max(seconds, lastPassSeconds) * (1 - busyShare + busyShare / (slowdowns[cpu] ?? 1))
+  return (
+    Math.max(seconds, lastPassSeconds) * (1 - busyShare + busyShare / Math.max(1, sampleMs / fastSampleMs))
+  )
 }
 
 export const passSeconds = (ledger: Ledger): number =>

@@ -16,8 +16,8 @@ export interface Entry {
   seconds: number
   /** Of the whole host, because machines are not child processes of the test. */
   cpuSeconds: number
-  /** The processor's model. */
-  cpu?: string
+  /** The CPU time of the fixed work in `speed.ts`, while the file ran. */
+  sampleMs?: number
   /** Only after a failure, which ends a file early: how long its last pass took. */
   lastPassSeconds?: number
   /** The hashes of the inputs on which it has failed since the freeze. A second try on those counts as failed. */

@@ -8,6 +8,7 @@ import { base } from '../../test/e2e/support/place.ts'
 import { headOf, inputsIn, readFreeze } from './checkout.ts'
 import { type Case, type Entry, type Outcome, outcomeOf, type SoakFile, seedOf } from './ledger.ts'
 import { type RunOptions, runIn } from './processes.ts'
+import { sampleSpeed } from './speed.ts'
 
 export interface Run {
   /** The checkout or worktree under test. */
@@ -56,10 +57,11 @@ export async function runFile(
     ...(vitestOptions.some((word) => word.startsWith('--reporter')) ? [] : ['--reporter=default']),
     ...['--reporter=json', `--outputFile.json=${report}`, ...vitestOptions],
   ]
-  const [startedMs, busyBefore] = [performance.now(), busySeconds()]
+  const [startedMs, busyBefore, endSampling] = [performance.now(), busySeconds(), sampleSpeed()]
 
   const code = await runIn(root, vitest, { signal, log: outputOf(run), ...(!hasMachines && apart(run)) })
 
+  const sampleMs = endSampling()
   if (!hasMachines) console.log(readFileSync(outputOf(run), 'utf8'))
   if (code === null && signal.aborted) return undefined
   const files: { assertionResults: Case[] }[] = existsSync(report)
@@ -76,7 +78,7 @@ export async function runFile(
     seed: seedOf(cases),
     seconds: Math.ceil((performance.now() - startedMs) / 1000),
     cpuSeconds: Math.round(busySeconds() - busyBefore),
-    cpu: cpus()[0]?.model,
+    sampleMs,
   }
   const whyInvalid = Object.entries({
     'its inputs changed while it ran': inputsIn(root)(path).inputHash !== inputs.inputHash,

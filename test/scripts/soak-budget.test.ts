@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { passBudgetSeconds, passSeconds, secondsOnFastHost } from '../../scripts/soak/budget.ts'
 import { readLedger } from '../../scripts/soak/checkout.ts'
 
-const slow = 'Intel(R) Xeon(R) Processor @ 2.00GHz'
+const slow = 14.82
 
 test('a whole pass of the soak fits into its budget', () => {
   const ledger = readLedger(join(import.meta.dirname, '../..'))
@@ -13,11 +13,12 @@ test('a whole pass of the soak fits into its budget', () => {
 })
 
 test.each([
-  ['a busy slow host', { cpu: slow, cpuSeconds: 520 }, 100],
-  ['a slow host that waits half of the time', { cpu: slow, cpuSeconds: 260 }, 180],
-  ['a slow host that only waits', { cpu: slow, cpuSeconds: 0 }, 260],
-  ['an unknown processor', { cpu: 'another', cpuSeconds: 520 }, 260],
-  ['a failure that ended the file early', { cpu: slow, cpuSeconds: 520, lastPassSeconds: 520 }, 200],
+  ['a busy slow host', { sampleMs: slow, cpuSeconds: 520 }, 100],
+  ['a slow host that waits half of the time', { sampleMs: slow, cpuSeconds: 260 }, 180],
+  ['a slow host that only waits', { sampleMs: slow, cpuSeconds: 0 }, 260],
+  ['a host of unknown speed', { cpuSeconds: 520 }, 260],
+  ['a faster host', { sampleMs: 3, cpuSeconds: 520 }, 260],
+  ['a failure that ended the file early', { sampleMs: slow, cpuSeconds: 520, lastPassSeconds: 520 }, 200],
 ])('260 seconds are converted for %s', (_, entry, seconds) => {
   expect(secondsOnFastHost({ seconds: 260, ...entry })).toBeCloseTo(seconds)
 })

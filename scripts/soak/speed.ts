@@ -1,0 +1,24 @@
+/** Measures the host's speed while a file runs. The processor's model says little, because other guests slow it down. */
+import { deflateSync } from 'node:zlib'
+
+const everyMs = 5_000
+
+const objects = Array.from({ length: 4_000 }, (_, at) => ({ name: `object-${at * 7_919}`, labels: { at } }))
+
+/** The CPU time of some fixed work, of the kind that Kubernetes and Holdfast do. */
+function sampleMs(): number {
+  const before = process.threadCpuUsage()
+  deflateSync(JSON.stringify(JSON.parse(JSON.stringify(objects))))
+  const { user, system } = process.threadCpuUsage(before)
+  return (user + system) / 1000
+}
+
+/** @returns a function that stops the sampling, and returns the mean */
+export function sampleSpeed(): () => number {
+  const samples = [sampleMs()]
+  const timer = setInterval(() => samples.push(sampleMs()), everyMs).unref()
+  return () => {
+    clearInterval(timer)
+    return Number((samples.reduce((sum, ms) => sum + ms) / samples.length).toFixed(1))
+  }
+}
