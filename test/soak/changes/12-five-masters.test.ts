@@ -1,17 +1,13 @@
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, expect, test } from 'vitest'
 import { targetOf } from '../../e2e/support/client.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
 import { holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { cloud, machinesOf, members } from '../../e2e/support/machines.ts'
-import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
+import { mustBeWell } from '../../e2e/support/state.ts'
 import { defined, eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 
 const five = 'five'
-
-beforeAll(async () => {
-  await sharedCluster()
-})
 
 afterAll(async () => {
   await holdfast(['delete', 'cluster', five, '--yes'])

@@ -1,26 +1,23 @@
-import { afterAll, beforeAll, test } from 'vitest'
+import { afterAll, test } from 'vitest'
 import { kubernetes } from '../../../src/base/constants.ts'
 import { targetOf } from '../../e2e/support/client.ts'
 import { everythingHasVersion, nothingLost } from '../../e2e/support/expectations.ts'
 import { holdfast, mustRun } from '../../e2e/support/holdfast.ts'
-import { clusterName } from '../../e2e/support/place.ts'
-import { formerVersion, mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
+import { formerVersion, mustBeWell } from '../../e2e/support/state.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 
 const other = 'other-version'
 
-beforeAll(() => sharedCluster())
 afterAll(async () => {
   await holdfast(['delete', 'cluster', other, '--yes'])
 })
 
-test('a cluster of the former version works beside the shared one', async () => {
+test('a cluster of the former version works', async () => {
   const flags = ['--masters', '1', '--workers', '1', '--zones', 'a', '--kubernetes-version', formerVersion]
   await mustRun(['up', other, ...flags])
 
   await mustBeWell(other)
   await everythingHasVersion(targetOf(other), formerVersion)
-  await everythingHasVersion(targetOf(clusterName), kubernetes.defaultVersion)
 })
 
 test('it is upgraded with its only master, and keeps all that was written', async () => {

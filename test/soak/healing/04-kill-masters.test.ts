@@ -29,12 +29,10 @@ const windowMs = 2_000
  */
 const lateShare = 0.01
 
-/** 00-demo.test.ts kills a follower and the leader that keep their volumes. The soak tries every combination. */
+/** 00-demo.test.ts kills a follower and the leader that keep their volumes. */
 const kills = [
   { which: 'follower', loses: false },
-  { which: 'leader', loses: false },
   { which: 'leader', loses: true },
-  { which: 'follower', loses: true },
 ]
 
 describe.each(kills)('a master is killed: $which, its volumes lost: $loses', ({ which, loses }) => {

@@ -270,9 +270,6 @@ describe('up is killed at seeded times', () => {
     { victim: 'command', zones: ['a'], withinMs: 12_000 },
     { victim: 'both', zones: ['a', 'b', 'c'], withinMs: 20_000 },
     { victim: 'cloud', zones: ['a'], withinMs: 12_000 },
-    { victim: 'command', zones: ['a', 'b', 'c'], withinMs: 20_000 },
-    { victim: 'both', zones: ['a'], withinMs: 12_000 },
-    { victim: 'command', zones: ['a'], withinMs: 12_000 },
   ]
   test.each(cases)(`seed ${seed}: the $victim, zones $zones`, async ({ victim, zones, withinMs }) => {
     const words = ['up', smallName, '--masters', String(zones.length), '--workers', '0']

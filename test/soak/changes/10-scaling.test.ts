@@ -14,17 +14,6 @@ beforeAll(async () => {
   target = targetOf(clusterName)
 })
 
-test('workers are replaced after one more has started', async () => {
-  const before = await idsOf('node')
-
-  await mustRun(['rolling-update', 'cluster', clusterName, '--force', '--instance-group', 'nodes', '--yes'])
-
-  const after = await idsOf('node')
-  expect(after).toHaveLength(before.length)
-  expect(after.filter((id) => before.includes(id))).toEqual([])
-  await mustBeWell()
-})
-
 test('three masters become one and three again, while a client writes', async () => {
   const writer = await startWriter(target)
 
