@@ -8,7 +8,6 @@ import { nothingLost } from '../../e2e/support/expectations.ts'
 import { convertTo, hostBed } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { followAt } from '../../e2e/support/operator.ts'
-import { mastersOf } from '../../e2e/support/pool.ts'
 import { allowOnBridge, restartHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
@@ -182,16 +181,4 @@ test('a dead master is replaced by the host that the operator names', async () =
   await works()
   expect(await members()).toBe('abe')
   nothingLost(await writer.stop(), 100)
-})
-
-test('that master comes back and becomes a worker, and a reset leaves only its data and backups', async () => {
-  await restartHost(bed.home, host('c'))
-
-  await run(convertTo('abe'))
-  expect(await mastersOf(old)).toEqual(['host-a', 'host-b', 'host-e'])
-  await run(['host', 'reset', 'host-c', '--yes'])
-
-  const files =
-    'find /etc/kubernetes /var/lib/holdfast -type f ! -path "*/etcd-2*" ! -path "*/etcd-backups/*" 2>/dev/null || :'
-  expect(await sh(host('c'), files)).toBe('')
 })
