@@ -115,7 +115,7 @@ test('the host is lost: the bucket brings back an older backup, but not what was
     Buffer.from('gold').toString('base64'),
   )
   expect((await call(revoked, 'GET', `${secrets}/treasure`)).status).toBe(403)
-  // It has its former address, CA and key for tokens.
+  // The address, the CA and the service account signing key are unchanged.
   expect((await call({ server: revoked.server, ca: revoked.ca, token }, 'GET', '/api')).status).toBe(200)
   await mustBeWell()
   expect(await mustRun(['validate', 'cluster', clusterName, '--quick'])).toContain('shop/files-shop-0')
