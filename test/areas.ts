@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 
-/** An area of the soak takes about half an hour at most. `inOrder` sorts its files. */
+/** A part of the soak. `inOrder` sorts its files. */
 interface Area {
   /** Folders of test/soak besides the one of its name. Any other folder there is an area of its own. */
   folders?: string[]
@@ -18,9 +18,8 @@ const listed: Record<string, Area> = {
   fleet: { folders: ['fleet-changes', 'fleet-data'] },
   'fleet-clouds': { folders: ['fleet-aws', 'fleet-hosts'] },
   'hosts-create': { folders: ['hosts-installed'] },
-  'hosts-healing': { folders: ['power'] },
+  'hosts-healing': { minutes: 100 },
   'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
-  'hosts-random': { minutes: 40 },
   'hosts-simulation': { minutes: 40 },
   'lived-in': { folders: ['joining'] },
   repair: { folders: ['replacing'] },

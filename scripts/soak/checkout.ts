@@ -67,7 +67,7 @@ function cached<T>(compute: (key: string) => T): (key: string) => T {
 
 /** A file may have to create a cluster, however many others share its area's time. */
 const leastEstimateMinutes = 10
-const sharing = /\bsharedCluster\(/
+const sharing = /\b(sharedCluster|healingBed|outageBed)\(/
 
 /** The files of all areas, in order, as that checkout defines them. */
 export async function soakFiles(root: string): Promise<SoakFile[]> {

@@ -12,9 +12,11 @@ import {
   kubeconfigBefore,
   kubeconfigFile,
   ownerFile,
+  sharedHostsFolder,
   smallName,
   stateFile,
 } from './place.ts'
+import { hostsHome, stopHosts } from './ssh-hosts.ts'
 import { readState, writeState } from './state.ts'
 
 /** `npm run soak` starts vitest once for each file. It owns the folder in between, and decides when to remove it. */
@@ -65,6 +67,7 @@ async function takeOver(): Promise<void> {
 
 async function clean(): Promise<void> {
   if (!existsSync(base)) return
+  if (existsSync(sharedHostsFolder)) await stopHosts(hostsHome(sharedHostsFolder))
   const { prefix } = home()
   await removeLeftovers({ base, prefix }, (line) => console.log(`left by an earlier run: ${line}`))
   rmSync(base, { recursive: true, force: true })

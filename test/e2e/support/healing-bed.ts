@@ -1,4 +1,5 @@
 import { once } from 'node:events'
+import { readdirSync } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import { atEachBoot, sh, withEtcdctl } from './administrator.ts'
@@ -53,9 +54,31 @@ function startFailover(hosts: readonly TestHost[]) {
   return { listener, close }
 }
 
-/** The cluster `farm`: three masters and a spare in the zones r, s, t and r, which heal after 30 s. */
-export function healingBed(fields = {}) {
-  const bed = hostBed('abcd')
+/** Only an apiserver with the declared settings knows it. */
+export const declaredToken = 'open-sesame'
+const tokens = '/etc/kubernetes/extra/tokens'
+
+const specOf = (hosts: readonly TestHost[]) => ({
+  hosts: hosts.map(({ name, ssh }, at) => ({
+    name,
+    role: at < 3 ? 'master' : 'spare',
+    zone: 'rstr'[at],
+    ...ssh,
+  })),
+  addons: { storage: false, metricsServer: false },
+  repair: { after: `${afterMs / 1000}s`, boot: '30s' },
+  // Small enough to fill.
+  etcd: { extraArgs: { 'quota-backend-bytes': String(2 ** 27) } },
+  apiServer: { extraArgs: { 'token-auth-file': tokens } },
+  files: [{ path: tokens, content: `${declaredToken},client,1,system:masters\n`, roles: ['master'] }],
+})
+
+/**
+ * The cluster `farm`: three masters and a spare in the zones r, s, t and r, which heal after 30 s. The first file that
+ * needs it creates it, with host-d as the spare.
+ */
+export function healingBed() {
+  const bed = hostBed('abcd', 'plain', { isShared: true })
   let failover: ReturnType<typeof startFailover> | undefined
   const farm = {
     bed,
@@ -82,6 +105,9 @@ export function healingBed(fields = {}) {
         },
         3_000,
       ),
+    /** Saves the ten healthy minutes after which the leader does the same. */
+    forgetFailures: () =>
+      Promise.any(bed.hosts.map((host) => withEtcdctl(host, 'etcdctl del /holdfast/healing/record'))),
     validated: (pattern: RegExp) =>
       eventually(
         `validate says ${pattern}`,
@@ -92,18 +118,12 @@ export function healingBed(fields = {}) {
       ),
   }
   beforeAll(async () => {
-    await Promise.all(bed.hosts.map((host) => atEachBoot(host, atBoot)))
-    const hosts = bed.hosts.map(({ name, ssh }, at) => ({
-      name,
-      role: at < 3 ? 'master' : 'spare',
-      zone: 'rstr'[at],
-      ...ssh,
-    }))
-    const repair = { after: `${afterMs / 1000}s`, boot: '30s' }
-    farm.spec = { hosts, addons: { storage: false, metricsServer: false }, repair, ...fields }
-    const file = await bed.declare(farm.spec)
-    await bed.run(['create', '-f', file, '--accept-new-host-keys'])
-    await bed.run(['update', 'cluster', 'farm', '--yes'])
+    farm.spec = specOf(bed.hosts)
+    if (readdirSync(bed.computer).length === 0) {
+      await Promise.all(bed.hosts.map((host) => atEachBoot(host, atBoot)))
+      await bed.run(['create', '-f', await bed.declare(farm.spec), '--accept-new-host-keys'])
+      await bed.run(['update', 'cluster', 'farm', '--yes'])
+    }
     failover = startFailover(bed.hosts)
     await once(failover.listener, 'listening')
     const admin = targetIn(await bed.host('a').host.readFile('/etc/kubernetes/admin.conf'))
@@ -113,6 +133,7 @@ export function healingBed(fields = {}) {
       servername: 'kubernetes',
     }
     await farm.untilWhole()
+    await farm.forgetFailures()
   })
   afterEach(async ({ task }) => {
     if (task.result?.state !== 'fail') return

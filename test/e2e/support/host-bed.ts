@@ -3,15 +3,17 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
-import { type Home, resolveHome } from '../../../src/base/system/home.ts'
+import { makeFolder } from '../../../src/base/system/files.ts'
+import type { Home } from '../../../src/base/system/home.ts'
 import { initPid } from '../../../src/clouds/local/machine/machine.ts'
 import { get, type KubeList, type Target } from './client.ts'
 import { isNearStall, watchDisk } from './disk.ts'
 import { followAt, type OnLine, runAt } from './operator.ts'
 import { beyondHandOver, beyondOverload } from './overload.ts'
+import { sharedComputer, sharedHostsFolder } from './place.ts'
 import { watchProcessors } from './processors.ts'
 import type { HostKind } from './ssh-host-root.ts'
-import { restartHost, startHosts, stopHosts, type TestHost } from './ssh-hosts.ts'
+import { findHosts, hostsHome, restartHost, startHosts, stopHosts, type TestHost } from './ssh-hosts.ts'
 import { defined, eventually } from './wait.ts'
 import { describeRun, startWriter, timeOf } from './writer.ts'
 
@@ -20,8 +22,11 @@ journalctl --no-pager --lines=15 --unit='holdfast-*'; journalctl --no-pager --li
 tail -n 3 /var/log/pods/kube-system_etcd*/*/*.log /var/log/pods/kube-system_kube-apiserver*/*/*.log
 } 2>&1 | cut -c 1-330`
 
-/** Plain hosts called `host-a` and so on, and an operator's computer, for the tests of one file. */
-export function hostBed(letters: string, kind?: HostKind) {
+/**
+ * Plain hosts called `host-a` and so on, and an operator's computer.
+ * @param isShared they outlive the file, and the next one in its area finds them
+ */
+export function hostBed(letters: string, kind?: HostKind, { isShared = false } = {}) {
   const folders: string[] = []
   const newFolder = async (): Promise<string> => {
     const folder = await mkdtemp(join(tmpdir(), 'hf-hosts-'))
@@ -80,13 +85,12 @@ export function hostBed(letters: string, kind?: HostKind) {
     ],
   }
   beforeAll(async () => {
-    bed.home = { ...resolveHome({ HOLDFAST_HOME: await newFolder() }), cache: resolveHome().cache }
-    bed.computer = await newFolder()
-    bed.hosts = await startHosts({
-      names: [...letters].map((letter) => `host-${letter}`),
-      home: bed.home,
-      kind,
-    })
+    if (isShared) for (const folder of [sharedHostsFolder, sharedComputer]) makeFolder(folder)
+    bed.home = hostsHome(isShared ? sharedHostsFolder : await newFolder())
+    bed.computer = isShared ? sharedComputer : await newFolder()
+    bed.hosts = await findHosts(bed.home)
+    const names = [...letters].map((letter) => `host-${letter}`)
+    if (bed.hosts.length === 0) bed.hosts = await startHosts({ names, home: bed.home, kind })
   })
   afterEach(async ({ task }) => {
     if (task.result?.state !== 'fail') return
@@ -96,7 +100,7 @@ export function hostBed(letters: string, kind?: HostKind) {
     }
   })
   afterAll(async () => {
-    if (bed.home) await stopHosts(bed.home)
+    if (bed.home && !isShared) await stopHosts(bed.home)
     for (const folder of folders) await rm(folder, { recursive: true, force: true })
   })
   return bed

@@ -43,6 +43,17 @@ ${program === 'kubelet' ? countKubeletRestarts : `journalctl --unit=holdfast-age
 const processesOn = (host: TestHost): Promise<Process[]> =>
   Promise.all(programs.map((program) => processOn(host, program))).catch(() => [])
 
+/** Causes them in this order, and removes them in the opposite one. */
+const together = (all: Outage[]): Outage => ({
+  async cause(site) {
+    for (const one of all) await one.cause(site)
+  },
+  async remove(site) {
+    for (const one of all.toReversed()) await one.remove(site)
+  },
+  breaks: (host, site) => all.flatMap((one) => one.breaks?.(host, site) ?? []),
+})
+
 interface Trial {
   /** At least. Agents restart a kubelet after 15 s. */
   lastsMs?: number
@@ -52,8 +63,8 @@ interface Trial {
 }
 
 /** Three masters and a spare, on which each outage must pass without harm from the agents. */
-export function outageBed(fields = {}) {
-  const farm = healingBed(fields)
+export function outageBed() {
+  const farm = healingBed()
   const { bed } = farm
   beforeAll(async () => {
     for (const { host } of bed.hosts)
@@ -88,8 +99,8 @@ export function outageBed(fields = {}) {
       }
   }
 
-  async function withstand(name: keyof typeof outages, { lastsMs = 50_000, during, after }: Trial = {}) {
-    const outage: Outage = outages[name]
+  async function withstand(names: (keyof typeof outages)[], { lastsMs = 50_000, during, after }: Trial = {}) {
+    const outage = together(names.map((name) => outages[name]))
     const { masters, spare } = await farm.untilWhole()
     const site = { home: bed.home, masters: await leaderFirst(masters), spare }
     const writer = await startWriter(farm.client, 5_000)
@@ -113,7 +124,9 @@ export function outageBed(fields = {}) {
     // kubelet retries a crashed container at least every five minutes.
     await farm.untilWhole(360_000)
     const writes = await eventually('the API takes writes', 240_000, () => writer.stop(), 3_000)
-    console.log(`${name}: whole again after ${Math.round((performance.now() - removedMs) / 1000)} s`)
+    console.log(
+      `${names.join(', ')}: whole again after ${Math.round((performance.now() - removedMs) / 1000)} s`,
+    )
     for (const [at, host] of bed.hosts.entries())
       if (!outage.breaks?.(host, site).includes('kubelet'))
         expect.soft(await kubeletRestartsOn(host), `healthy kubelet on ${host.name}`).toBe(restarts[at])

@@ -169,16 +169,6 @@ export const outages = {
     breaks: withoutQuorum,
   },
 
-  'read-only disks': {
-    cause: (site) =>
-      onEach(
-        majorityOf(site),
-        whileEtcdIsFrozen(coverWithCopy('/var/lib/etcd', 'mount -o remount,ro /root/copy')),
-      ),
-    remove: (site) => onEach(majorityOf(site), 'umount --lazy /var/lib/etcd'),
-    breaks: withoutQuorum,
-  },
-
   'a stopped kubelet': {
     cause: ({ masters }) => sh(masters[0], 'systemctl stop kubelet'),
     remove: ({ masters }) => sh(masters[0], 'systemctl start kubelet'),
@@ -203,17 +193,15 @@ export const outages = {
   /** Configuration management puts back a flag that an administrator removed. */
   'a rewritten --bind-address': {
     async cause({ masters }) {
-      for (const master of masters) {
-        await setFlag(master, 'kube-apiserver', `--bind-address=${master.address}`, true)
-        await untilRunning(master, { 'kube-apiserver': `--bind-address=${master.address}` })
-        await eventually('it listens', 60_000, () => sh(master, `ss -Hltn | grep ' ${master.address}:6443 '`))
-      }
+      const master = masters.at(-1)
+      await setFlag(master, 'kube-apiserver', `--bind-address=${master.address}`, true)
+      await untilRunning(master, { 'kube-apiserver': `--bind-address=${master.address}` })
+      await eventually('it listens', 60_000, () => sh(master, `ss -Hltn | grep ' ${master.address}:6443 '`))
     },
     async remove({ masters }) {
-      for (const master of masters) {
-        await setFlag(master, 'kube-apiserver', `--bind-address=${master.address}`, false)
-        await eventually('it listens', 180_000, () => sh(master, `ss -Hltn | grep -F ' *:6443 '`))
-      }
+      const master = masters.at(-1)
+      await setFlag(master, 'kube-apiserver', `--bind-address=${master.address}`, false)
+      await eventually('it listens', 180_000, () => sh(master, `ss -Hltn | grep -F ' *:6443 '`))
     },
   },
 

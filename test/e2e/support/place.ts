@@ -27,6 +27,10 @@ export const home = () => ({
   cache: resolveHome({ ...process.env, HOLDFAST_HOME: homeFolder }).cache,
 })
 
+/** The home of the hosts that the files of an area share, and their operator's computer. */
+export const sharedHostsFolder = join(base, 'hosts')
+export const sharedComputer = join(base, 'computer')
+
 /** With KEEP the cluster stays for the next run: for working on these tests. */
 export const keep = process.env.HOLDFAST_E2E_KEEP === '1'
 

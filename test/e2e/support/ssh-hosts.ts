@@ -11,7 +11,7 @@ import { localHost, sha256OfFile } from '../../../src/base/exec/local.ts'
 import { nspawnHost } from '../../../src/base/exec/nspawn.ts'
 import type { SshTarget } from '../../../src/base/exec/ssh.ts'
 import { makeFolder } from '../../../src/base/system/files.ts'
-import type { Home } from '../../../src/base/system/home.ts'
+import { type Home, resolveHome } from '../../../src/base/system/home.ts'
 import {
   initPid,
   joinNetwork,
@@ -161,6 +161,11 @@ export async function findHosts(home: Home): Promise<TestHost[]> {
   const records = names.sort().map((name) => readFile(paths.machineRecord(cluster.name, name), 'utf8'))
   return (await Promise.all(records)).map((text) => testHost(home, JSON.parse(text)))
 }
+
+export const hostsHome = (folder: string): Home => ({
+  ...resolveHome({ HOLDFAST_HOME: folder }),
+  cache: resolveHome().cache,
+})
 
 /** Removes every host of `home`, also those of a killed process. */
 export async function stopHosts(home: Home): Promise<void> {

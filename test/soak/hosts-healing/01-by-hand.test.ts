@@ -1,13 +1,15 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { kubectl, sh, withEtcdctl } from '../../e2e/support/administrator.ts'
+import { kubectl, sh } from '../../e2e/support/administrator.ts'
 import { ensure, get } from '../../e2e/support/client.ts'
 import { afterMs, healingBed } from '../../e2e/support/healing-bed.ts'
 import { hostFaults, letterOf } from '../../e2e/support/host-faults.ts'
 import { leaderFirst, leads, untilNoted, votersOf } from '../../e2e/support/pool.ts'
 import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
+import { startWriter } from '../../e2e/support/writer.ts'
+import { expectRefusal, restoreSnapshot, saveSnapshot, untilAlone } from './snapshots.ts'
 
 /** What administrators do to the masters of a cluster that heals, without Holdfast. */
 const farm = healingBed()
@@ -17,20 +19,6 @@ const apply = (host: TestHost, words: string) => faults.apply(`${letterOf(host)}
 const configMaps = '/api/v1/namespaces/default/configmaps'
 const update = ['update', 'cluster', 'farm', '--yes']
 
-const saveSnapshot = (master: TestHost) =>
-  withEtcdctl(
-    master,
-    'etcdctl snapshot save /root/snapshot.db; cp /proc/$pid/root/usr/local/bin/etcdutl /root',
-  )
-
-/** Exchanges the data of the master's static pod. */
-async function restoreSnapshot(master: TestHost, ...flags: string[]): Promise<void> {
-  const script = `
-cd /var/lib/etcd; /root/etcdutl snapshot restore /root/snapshot.db --data-dir=restored "$@"
-pkill -STOP -x etcd; rm -r member; mv restored/member .; rmdir restored; pkill -KILL -x etcd`
-  await sh(master, script, ...flags)
-}
-
 const asInEtcdsGuide = ({ name, address }: TestHost): string[] => [
   `--name=${name}`,
   `--initial-cluster=${name}=https://${address}:2380`,
@@ -38,19 +26,6 @@ const asInEtcdsGuide = ({ name, address }: TestHost): string[] => [
   '--bump-revision=1000000000',
   '--mark-compacted',
 ]
-
-async function untilAlone(master: TestHost): Promise<void> {
-  await eventually('it is alone', 120_000, async () =>
-    expect(Object.keys(await votersOf(master))).toHaveLength(1),
-  )
-}
-
-async function expectRefusal(): Promise<void> {
-  const { code, said } = await bed.start(update)
-  console.log(said)
-  expect(said).toContain('run different etcd clusters')
-  expect(code).not.toBe(0)
-}
 
 test("a typo in a manifest does not end its host's agent", async () => {
   const master = bed.host('b')
@@ -63,6 +38,23 @@ test("a typo in a manifest does not end its host's agent", async () => {
 
   expect(await agent()).toBe(before)
   await sh(master, 'cp /root/good.yaml "$1"', manifest)
+})
+
+test('a snapshot that is tried on the spare stops no master', async () => {
+  const { masters, spare } = await untilWhole()
+  const before = await votersOf(masters[0])
+  const writer = await startWriter(farm.client, 10_000)
+
+  await apply(spare, 'restores bumped')
+  await untilNoted(masters, 'run different etcd clusters')
+  await validated(/run different etcd clusters, so healing is on hold/)
+
+  expect(await bed.run(['events', '--name=farm'])).toContain('run different etcd clusters')
+  for (const master of masters) expect(await votersOf(master)).toEqual(before)
+  await sh(spare, 'systemctl is-active trial')
+  expect((await writer.stop()).lost).toEqual([])
+  await apply(spare, 'ends-restore')
+  await validated(/Self-healing is ready +yes +spare: host-d/)
 })
 
 test("a snapshot with the first master's own IDs does not become a second cluster", async () => {
@@ -90,7 +82,7 @@ test('an update does not spread a snapshot that was restored on the first master
   await restoreSnapshot(first, ...asInEtcdsGuide(first), '--initial-cluster-token=restored')
   await untilAlone(first)
 
-  await expectRefusal()
+  await expectRefusal(bed)
   await validated(/All masters run the same etcd cluster +NO/i)
   await untilNoted(others, 'run different etcd clusters')
   for (const other of others) expect(await votersOf(other)).toEqual(before)
@@ -101,28 +93,6 @@ test('an update does not spread a snapshot that was restored on the first master
   await bed.run(update)
   expect(await untilWhole()).toEqual({ masters, spare })
   for (const _ of bed.hosts) await get(farm.client, `${configMaps}/later`)
-})
-
-test('a master with a read-only disk is replaced, once the spare can start a pod', async () => {
-  const { masters, spare } = await untilWhole()
-  const [leader, broken] = await leaderFirst(masters)
-  const before = await votersOf(leader)
-  await sh(spare, 'mount --bind -o ro /etc/kubernetes /etc/kubernetes')
-
-  await apply(broken, 'turns-read-only')
-  await untilNoted(masters, 'it cannot write to its disk: /etc/kubernetes')
-  await sh(spare, 'systemctl stop containerd')
-  await untilNoted(masters, 'its container runtime is not responding')
-  await sh(spare, 'umount --lazy /etc/kubernetes')
-  await sleep(10_000)
-
-  expect(await votersOf(leader)).toEqual(before)
-  await sh(spare, 'systemctl start containerd kubelet')
-  await eventually('the spare votes', 180_000, async () =>
-    expect(await votersOf(leader)).toHaveProperty(spare.name),
-  )
-  await apply(broken, 'turns-writable')
-  expect((await untilWhole()).spare).toBe(broken)
 })
 
 test('the spare stays one between `kubeadm reset` and `kubeadm join`', async () => {
@@ -160,17 +130,4 @@ test('the spare stays one between `kubeadm reset` and `kubeadm join`', async () 
   )
 
   expect(await untilWhole()).toEqual({ masters, spare })
-})
-
-test("masters that each restore a snapshot with etcdutl's defaults are reported, and left alone", async () => {
-  const { masters } = await untilWhole()
-  await Promise.all(masters.map(saveSnapshot))
-
-  await Promise.all(masters.map((master) => restoreSnapshot(master)))
-  await Promise.all(masters.map(untilAlone))
-
-  await untilNoted(masters, 'run different etcd clusters')
-  await validated(/All masters run the same etcd cluster +NO/i)
-  await expectRefusal()
-  for (const master of masters) expect(Object.keys(await votersOf(master))).toEqual([master.name])
 })

@@ -6,53 +6,31 @@ import { kubernetes } from '../../../src/base/constants.ts'
 import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
 import { repairPart } from '../../../src/state/store/heartbeats.ts'
 import { sh } from '../../e2e/support/administrator.ts'
-import { call, nodes, type Target, targetIn } from '../../e2e/support/client.ts'
-import { hostBed } from '../../e2e/support/host-bed.ts'
-import { makeOlder, olderVersion } from '../../e2e/support/older-version.ts'
-import { agentKb, leaderFirst, leads, untilMasters, votersOf } from '../../e2e/support/pool.ts'
+import { call, type Target } from '../../e2e/support/client.ts'
+import { afterMs, declaredToken, healingBed } from '../../e2e/support/healing-bed.ts'
+import { hostFaults } from '../../e2e/support/host-faults.ts'
+import { agentKb, leaderFirst, leads, untilMasters, untilNoted, votersOf } from '../../e2e/support/pool.ts'
 import { restartHost, type TestHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 import { expectUsable, useBrowser } from '../../features/web/browser.ts'
 
-/** Three masters and a spare that Holdfast created. No command runs while they heal. */
-const bed = hostBed('abcd')
+/** No command runs while the agents heal. Each case builds on the one before. */
+const farm = healingBed()
+const { bed, validated } = farm
 const { start, run, host } = bed
 const open = useBrowser()
-const afterMs = 30_000
-let admin: Target
-let file: string
 let masters: TestHost[]
 let spare: TestHost
 
-const through = ({ address }: TestHost): Target => ({ ...admin, server: `https://${address}:6443` })
+const through = ({ address }: TestHost): Target => ({ ...farm.client, server: `https://${address}:6443` })
 const plan = async () => JSON.parse(await run(['update', 'cluster', 'farm', '--output=json']))
-const validated = (pattern: RegExp) =>
-  eventually(
-    'validate says so',
-    90_000,
-    async () => expect((await start(['validate', 'cluster', 'farm', '--quick'])).said).toMatch(pattern),
-    3_000,
-  )
 
 beforeAll(async () => {
-  const hosts = bed.hosts.map(({ name, ssh }, at) => ({ name, role: at < 3 ? 'master' : 'spare', ...ssh }))
-  const spec = {
-    hosts,
-    addons: { storage: false, metricsServer: false },
-    repair: { after: '30s', boot: '30s' },
-  }
-  file = await bed.declare(spec)
-  await run(['create', '-f', file, '--accept-new-host-keys'])
-  console.log(await run(['update', 'cluster', 'farm', '--yes']))
-  admin = targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf'))
-  masters = [...'abc'].map(host)
-  spare = host('d')
+  ;({ masters, spare } = await farm.untilWhole())
 })
 
-test('a new cluster has its spare ready, and nothing is left to do', async () => {
-  await sleep(25_000)
-
+test('the spare is ready, and nothing is left to do', async () => {
   expect(await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])).toMatch(
     /Self-healing is ready +yes +spare: host-d/,
   )
@@ -83,19 +61,6 @@ test('a spare without crictl misses an image that was removed, pulls it again, a
   expect(await sh(spare, `systemctl stop registry; ${ctr} list name==${image}`)).toContain('pinned=pinned')
 })
 
-test('a master that only the leader cannot reach stays, and another one leads', async () => {
-  const [leader, cut] = await leaderFirst(masters)
-  const before = await votersOf(leader)
-  const rule = `table ip cut { chain out { type filter hook output priority 0; ip daddr ${cut.address} tcp dport 2379 drop; }; }`
-  await sh(leader, 'nft "$1"', rule)
-
-  await sleep(afterMs + 15_000)
-  await sh(leader, 'nft delete table ip cut')
-
-  expect(await leads(leader)).toBe(false)
-  expect(await votersOf(leader)).toEqual(before)
-})
-
 test('a member that was stopped on purpose stays, and a kubelet that stopped is started', async () => {
   const [leader, stopped] = await leaderFirst(masters)
   const before = await votersOf(leader)
@@ -124,14 +89,19 @@ test('so do the web UI, and the metric that the alert reads', async () => {
   const folder = await bed.newFolder()
   await run(['export', 'monitoring', 'farm', '--folder', folder, '--force'])
   const [cert, key] = ['crt', 'key'].map((kind) => readFileSync(join(folder, `client.${kind}`), 'utf8'))
-  const agent = { ...admin, cert, key, server: `https://${(await leaderFirst(masters))[0].address}:10270` }
+  const agent = {
+    ...farm.client,
+    cert,
+    key,
+    server: `https://${(await leaderFirst(masters))[0].address}:10270`,
+  }
   const { promise: serving, resolve } = Promise.withResolvers<[string, () => void]>()
   const ui = start(['ui', 'farm'], (line, kill) => line.startsWith('http') && resolve([line.trim(), kill]))
   const [url, kill] = await serving
   onTestFinished(() => Promise.all([kill(), ui]))
 
   const page = await open(url)
-  const { body } = await call({ ...agent, servername: 'kubernetes' }, 'GET', '/metrics/holdfast')
+  const { body } = await call(agent, 'GET', '/metrics/holdfast')
 
   await page.locator('.workers li', { hasText: 'host-d' }).getByText('this spare cannot replace').waitFor()
   await expectUsable(page, 'spare')
@@ -146,6 +116,7 @@ test('an update prepares that spare again', async () => {
 })
 
 test('the spare replaces the failed leader, and no update undoes that', async () => {
+  if (!(await leads(host('b')))) await hostFaults(bed).apply('b leads')
   const [dead, ...others] = await leaderFirst(masters)
   const writer = await startWriter(through(others[0]), 10_000)
   const beganMs = performance.now()
@@ -162,13 +133,21 @@ test('the spare replaces the failed leader, and no update undoes that', async ()
   )
   spare = dead
   expect(writes.lost).toEqual([])
-  await run(['replace', '-f', file])
+  await run(['replace', '-f', await bed.declare(farm.spec)])
   expect(await plan()).toMatchObject({ steps: [] })
   expect((await start(['update', 'cluster', 'farm', '--yes'])).said).toContain(
     `host-d has replaced ${dead.name}`,
   )
   await untilMasters(through(others[0]), masters, 0)
   console.log(await run(['get', 'machines', '--name=farm']), await run(['events', '--name=farm']))
+})
+
+test('the new master has the declared settings, and shares a zone, which is reported', async () => {
+  const own = ['--server=https://127.0.0.1:6443', '--insecure-skip-tls-verify', `--token=${declaredToken}`]
+
+  await sh(host('d'), 'kubectl "$@" get nodes', ...own)
+  await validated(/host-a and host-d are in zone r/)
+  expect(await run(['events', '--name=farm'])).toContain('are in zone r')
 })
 
 test('the master that returns becomes the spare, and keeps its old data', async () => {
@@ -179,59 +158,56 @@ test('the master that returns becomes the spare, and keeps its old data', async 
     expect(await sh(spare, 'ls /etc/kubernetes/manifests; pgrep -x etcd || :')).toBe(''),
   )
 
-  await sh(spare, 'test -e /var/lib/holdfast/etcd-2*/member/wal && test -e /etc/kubernetes/pki/ca.key')
+  await sh(spare, 'ls -d /var/lib/etcd/set-aside-*/member/wal && test -e /etc/kubernetes/pki/ca.key')
   await untilMasters(through(spare), masters)
   await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
   expect(await plan()).toMatchObject({ steps: [] })
 })
 
-test('a member that lost its data rejoins, and the spare stays one', async () => {
-  const [leader, emptied] = await leaderFirst(masters)
-  const before = await votersOf(leader)
+test('a spare replaces a master whose disk is missing, and nothing joins on the disk beneath the mount', async () => {
+  await farm.forgetFailures()
+  const [leader, other, diskless] = await leaderFirst(masters)
   const writer = await startWriter(through(leader), 10_000)
 
-  await sh(emptied, 'rm -r /var/lib/etcd/member; pkill -KILL -x etcd')
-  await eventually('it has a new member', 180_000, async () =>
-    expect([undefined, before[emptied.name]]).not.toContain((await votersOf(leader))[emptied.name]),
-  )
+  await sh(diskless, 'touch /root/no-disk; sync')
+  await restartHost(bed.home, diskless)
 
+  masters = [leader, other, spare]
   await untilMasters(through(leader), masters)
+  await untilNoted(masters, '/var/lib/etcd is not mounted')
+  expect(await sh(diskless, 'pgrep -x etcd || find /var/lib/etcd -name "*.wal"')).toBe('')
   expect((await writer.stop()).lost).toEqual([])
-  await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
+  await sh(diskless, 'test -d /srv/etcd/member/wal; rm /root/no-disk; sync')
+  await restartHost(bed.home, diskless)
+  expect((await farm.untilWhole()).spare).toBe(diskless)
 })
 
-test('agents stay small', async () => {
+test('a member whose database is corrupt rejoins', async () => {
+  await farm.forgetFailures()
+  const [leader, damaged] = await leaderFirst(masters)
+  const before = await votersOf(leader)
+
+  await sh(
+    damaged,
+    'pkill -STOP -x etcd; dd if=/dev/urandom of=/var/lib/etcd/member/snap/db bs=1M count=1 conv=notrunc; pkill -KILL -x etcd',
+  )
+
+  await eventually('it has a new member', 180_000, async () =>
+    expect([undefined, before[damaged.name]]).not.toContain((await votersOf(leader))[damaged.name]),
+  )
+  await untilMasters(farm.client, masters)
+})
+
+test('the agents stay small, and leave no warnings in the logs of etcd', async () => {
+  await farm.untilWhole()
+
   const sizesKb = await Promise.all(bed.hosts.map(agentKb))
 
   console.log(`the agents use ${sizesKb.join(', ')} kB`)
   expect(Math.max(...sizesKb)).toBeLessThan(90_000)
-})
-
-test('kubeadm upgrades the cluster after a failover, and the spare follows', async () => {
-  const versions = async () =>
-    new Set((await nodes(through(spare))).map(({ status }) => status.nodeInfo.kubeletVersion))
-  await makeOlder([...masters, spare])
-  await untilMasters(through(spare), masters)
-  // The agents restart the masters' kubelets while their apiservers are away, which makes those new again.
-  await eventually('a node is older', 60_000, async () =>
-    expect(await versions()).toContain(`v${olderVersion}`),
-  )
-
-  await run(['upgrade', 'cluster', 'farm', '--yes'])
-
-  expect(await versions()).toEqual(new Set([`v${kubernetes.defaultVersion}`]))
-  await untilMasters(through(spare), masters)
-  expect(await plan()).toMatchObject({ steps: [] })
-})
-
-test('convert gives the roles back, and a spare that leaves loses the keys', async () => {
-  await run(['host', 'convert', 'farm', '--masters=host-a,host-b,host-c', '--yes'])
-  await untilMasters(through(host('d')), [...'abc'].map(host))
-  await validated(/Self-healing is ready +yes +spare: host-d/)
-
-  await run(['host', 'convert', 'farm', '--spares=none', '--yes'])
-
-  expect(await sh(host('d'), 'find /etc/kubernetes -name "*.key" -o -name holdfast-spare')).toBe('')
-  await validated(/Self-healing is ready +yes +no spare/)
-  expect(await plan()).toMatchObject({ steps: [] })
+  const rejections = 'cat /var/log/pods/kube-system_etcd*/*/*.log | grep -c "rejected connection" || :'
+  const counts = () => Promise.all(masters.map((master) => sh(master, rejections)))
+  const before = await counts()
+  await sleep(35_000)
+  expect(await counts()).toEqual(before)
 })

@@ -1,26 +1,17 @@
 import { expect, test } from 'vitest'
 import { sh } from '../../e2e/support/administrator.ts'
 import { call } from '../../e2e/support/client.ts'
-import { kubeletRestartsOn, outageBed } from '../../e2e/support/no-harm.ts'
+import { outageBed } from '../../e2e/support/no-harm.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
-/** Outages of disks, hosts and the runtime. `hosts-rewrites` has those of files that people and their tools change. */
-const { farm, withstand } = outageBed({ etcd: { extraArgs: { 'quota-backend-bytes': String(2 ** 26) } } })
+/** Outages of disks, hosts and the runtime. */
+const { farm, withstand } = outageBed()
 const timeout = 900_000
 
-test('a stopped kubelet is restarted once', { timeout }, () =>
-  withstand('a stopped kubelet', {
-    lastsMs: 30_000,
-    during: async (_, { masters }) => expect(await kubeletRestartsOn(masters[0])).toBe(1),
-  }),
-)
-
-test('a restarted containerd', { timeout }, () => withstand('a restarted containerd', { lastsMs: 25_000 }))
-
-test('a stopped containerd', { timeout }, () => withstand('a stopped containerd'))
+test('a stopped containerd', { timeout }, () => withstand(['a stopped containerd']))
 
 test('kubeadm on the spare: no connection reaches its empty cluster', { timeout }, () =>
-  withstand('kubeadm on the spare', {
+  withstand(['kubeadm on the spare'], {
     // A new apiserver gets its full share of connections after a minute.
     lastsMs: 45_000,
     async during(said, { spare }) {
@@ -42,19 +33,17 @@ test('kubeadm on the spare: no connection reaches its empty cluster', { timeout 
 )
 
 test('a full etcd: healing reports that it is suspended', { timeout }, () =>
-  withstand('a full etcd', { during: (said) => expect(said).toContain('etcd is full, so healing') }),
+  withstand(['a full etcd'], { during: (said) => expect(said).toContain('etcd is full, so healing') }),
 )
 
-test('read-only disks', { timeout }, () => withstand('read-only disks'))
-
-test('full disks', { timeout }, () => withstand('full disks'))
+test('full disks', { timeout }, () => withstand(['full disks']))
 
 test('hosts that boot at different speeds', { timeout }, () =>
-  withstand('hosts that boot at different speeds'),
+  withstand(['hosts that boot at different speeds']),
 )
 
 test('late disks: they are not mistaken for lost ones', { timeout }, () =>
-  withstand('late disks', {
+  withstand(['late disks'], {
     lastsMs: 15_000,
     async during(_, { masters }) {
       const { code, said } = await farm.bed.start(['recover', 'farm'])

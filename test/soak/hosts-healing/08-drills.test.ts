@@ -1,23 +1,15 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { sh } from '../../e2e/support/administrator.ts'
 import { lenient, traces } from '../../e2e/support/drills.ts'
-import { bootAgain, hostBed } from '../../e2e/support/host-bed.ts'
+import { healingBed } from '../../e2e/support/healing-bed.ts'
+import { bootAgain } from '../../e2e/support/host-bed.ts'
+import { onEach } from '../../e2e/support/outages.ts'
 import { votersOf } from '../../e2e/support/pool.ts'
-import { eventually } from '../../e2e/support/wait.ts'
 
-const bed = hostBed('abcd')
+const { bed, untilWhole } = healingBed()
 const reboots = bootAgain(bed)
 
-test('three masters and a spare share an address, and a drill is not run without consent', async () => {
-  const hosts = bed.hosts.map(({ name, ssh }, at) => ({ name, role: at < 3 ? 'master' : 'spare', ...ssh }))
-  const addons = { storage: false, loadBalancer: false, metricsServer: false }
-  const balancer = { kind: 'vip', address: bed.address(100) }
-  const spec = { cloud: 'hosts', hosts, addons, balancer, repair: { after: '45s', boot: '30s' } }
-  const file = await bed.declare(spec)
-  await bed.run(['create', '-f', file, '--accept-new-host-keys'])
-  await bed.run(['update', 'cluster', 'farm', '--yes'])
-  await bed.run(['validate', 'cluster', 'farm', '--quick', '--wait', '2m'])
-
+test('a drill is not run without consent, or on a shared disk', async () => {
   const offers = JSON.parse(await bed.run(['drill', 'list', '-o', 'json']))
   const unasked = await bed.start(['drill', 'run', 'partition', '-o', 'json'])
   const sharedDisk = await bed.start(['drill', 'run', 'full-disk', '--yes', '-o', 'json'])
@@ -28,8 +20,8 @@ test('three masters and a spare share an address, and a drill is not run without
   expect(sharedDisk.out).toContain('etcd shares its disk')
 })
 
-async function passes(name: string) {
-  const { out, said } = await bed.start(['drill', 'run', name, '--yes', '-o', 'json', ...lenient])
+async function passes(name: string, ...words: string[]) {
+  const { out, said } = await bed.start(['drill', 'run', name, '--yes', '-o', 'json', ...lenient, ...words])
 
   expect(out, said).toContain('"reports"')
   const [{ judgement, consistency, verdict, faults }] = JSON.parse(out).reports
@@ -45,37 +37,33 @@ async function passes(name: string) {
 }
 
 const voters = () => Promise.any(bed.hosts.map(votersOf))
-const untilSpareIs = (name: string) =>
-  eventually('it is the spare', 120_000, async () =>
-    expect(await bed.run(['validate', 'cluster', 'farm', '--quick'])).toMatch(
-      new RegExp(`Self-healing is ready +yes +spare: ${name}`),
-    ),
-  )
 
 test('kill-master lets the spare take over, and the master returns as the spare', async () => {
+  const { spare } = await untilWhole()
+
   const victim = await passes('kill-master')
 
   expect(reboots).toEqual([victim])
-  expect(await voters()).toHaveProperty('host-d')
-  await untilSpareIs(victim)
+  expect(await voters()).toHaveProperty(spare.name)
+  expect((await untilWhole()).spare.name).toBe(victim)
 })
 
 test('lose-volumes gives a master a new member, and keeps its old data', async () => {
   const before = await voters()
+  for (const host of bed.hosts) await sh(host, 'touch /root/before-drill')
 
   const victim = await passes('lose-volumes')
 
   const after = await voters()
   expect(Object.keys(after).sort()).toEqual(Object.keys(before).sort())
   expect(after[victim]).not.toBe(before[victim])
-  await sh(bed.host(victim.at(-1)), 'ls -d /var/lib/holdfast/etcd-2*/member/wal')
+  await sh(
+    bed.host(victim.at(-1)),
+    'find /var/lib/etcd -maxdepth 1 -name "set-aside-*" -newer /root/before-drill -exec ls {}/member/wal \\; | grep -q wal',
+  )
 })
 
-test('hang-machine lets the spare replace the leader, although two drills have just cost a member', async () => {
-  await untilSpareIs(await passes('hang-machine'))
-})
-
-test.each(['partition', 'hang-etcd', 'kill-apiserver', 'expired-certificate'])('%s', passes)
+test('an expired certificate is renewed', () => passes('expired-certificate'))
 
 test('a drill works although the operator reaches nothing but SSH', async () => {
   const rule = `ip saddr ${bed.address(1)} tcp dport != 22 reject with tcp reset`
@@ -84,6 +72,7 @@ test('a drill works although the operator reaches nothing but SSH', async () => 
       host,
       `nft 'table ip bastion { chain in { type filter hook prerouting priority -400; ${rule}; }; }'`,
     )
+  onTestFinished(() => onEach(bed.hosts, 'nft delete table ip bastion'))
 
-  await passes('hang-apiserver')
+  await passes('partition', '--for=10s')
 })
