@@ -20,7 +20,6 @@ const listed: Record<string, Area> = {
   'hosts-create': { folders: ['hosts-installed'] },
   'hosts-healing': { minutes: 100 },
   'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
-  'hosts-simulation': { minutes: 40 },
   'lived-in': { folders: ['joining'] },
   repair: { folders: ['replacing'] },
 }
