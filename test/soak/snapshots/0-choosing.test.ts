@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { execa } from 'execa'
@@ -43,6 +43,7 @@ async function backUp(name: string, { isIndexed = true } = {}): Promise<void> {
   const at = new Date(Date.now() - (60 - Object.keys(ids).length) * 60_000)
   const taken = sampleBackup(at, {
     sha256: await sha256OfFile(file),
+    sizeBytes: statSync(file).size,
     revision: readDatabaseStatus(file).revision,
   })
   const snapshotIndex = isIndexed ? indexFormat.write(await indexSnapshot(file)) : undefined
