@@ -3,7 +3,7 @@
  * in the folder for temporary files, and whose process has ended. What such a home made on this host is
  * found by its folder and by its own `hf-…` prefix.
  */
-import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, globSync, lstatSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { resolveHome } from '../src/base/system/home.ts'
@@ -26,8 +26,10 @@ for (const name of readdirSync(tmpdir())) {
   const owner = ownerOf(name)
   if (!owner || existsSync(`/proc/${owner}`)) continue
   const base = join(tmpdir(), name)
-  const folders = readdirSync(base, { withFileTypes: true }).filter((entry) => entry.isDirectory())
-  const homes = [base, ...folders.map((entry) => join(base, entry.name))]
+  // The numbered folders are the soak's lanes.
+  const homes = ['.', ...globSync(['*', '[0-9]/*', '[0-9]/*/*'], { cwd: base })]
+    .map((path) => join(base, path))
+    .filter((path) => lstatSync(path).isDirectory())
   console.log(`cleaning up after the test run of process ${owner}: ${base}`)
   for (const path of homes) {
     const { prefix } = resolveHome({ HOLDFAST_HOME: path })

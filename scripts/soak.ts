@@ -61,7 +61,7 @@ async function freeze(): Promise<void> {
 
 /** @returns the exit code */
 async function soak(request: Request): Promise<number> {
-  const { budgetSeconds = Number.POSITIVE_INFINITY, vitestOptions } = request
+  const { budgetSeconds = Number.POSITIVE_INFINITY, isSerial = false, vitestOptions } = request
   const usesWorktree = request.budgetSeconds !== undefined
   useTestEnvironment()
   // The tests' folder depends on TMPDIR, which has only now been set.
@@ -79,7 +79,15 @@ async function soak(request: Request): Promise<number> {
     const changes = `, ${usesWorktree ? 'without' : 'with'} your uncommitted changes`
     console.log(`Testing ${headOf(root)}${uncommittedPaths(checkout).length > 0 ? changes : ''}.`)
     if (files.length === 0) console.log('Every file has passed on this code.')
-    const isOk = await runQueue(files, { checkout, root, scratch, budgetSeconds, vitestOptions, signal })
+    const isOk = await runQueue(files, {
+      checkout,
+      root,
+      scratch,
+      budgetSeconds,
+      isSerial,
+      vitestOptions,
+      signal,
+    })
     if (signal.aborted) return 128 + constants.signals[signal.reason as NodeJS.Signals]
     return isOk ? 0 : 1
   } finally {

@@ -10,12 +10,12 @@ const fastSampleMs = 5.7
 
 const countsApart = /^test\/soak\/(conformance|vm|hosts-vm)\//
 
-/** Only the share of the time in which the cores were busy gets shorter. */
-export function secondsOnFastHost({ seconds, cpuSeconds, sampleMs = 0, lastPassSeconds = 0 }: Entry): number {
+/** Only the share of the time in which the cores were busy gets shorter. Files that ran together split their time. */
+export function secondsOnFastHost(entry: Entry): number {
+  const { seconds, cpuSeconds, sampleMs = 0, lastPassSeconds = 0, sharedSeconds = 0 } = entry
   const busyShare = Math.min(1, cpuSeconds / cores / seconds)
-  return (
-    Math.max(seconds, lastPassSeconds) * (1 - busyShare + busyShare / Math.max(1, sampleMs / fastSampleMs))
-  )
+  const ownSeconds = Math.max(seconds, lastPassSeconds) * (1 - sharedSeconds / 2 / seconds)
+  return ownSeconds * (1 - busyShare + busyShare / Math.max(1, sampleMs / fastSampleMs))
 }
 
 export const passSeconds = (ledger: Ledger): number =>

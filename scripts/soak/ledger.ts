@@ -14,6 +14,8 @@ export interface Entry {
   seed?: number
   /** Includes creating the cluster, if this file did. */
   seconds: number
+  /** The part of them in which another file ran too. */
+  sharedSeconds?: number
   /** Of the whole host, because machines are not child processes of the test. */
   cpuSeconds: number
   /** The CPU time of the fixed work in `speed.ts`, while the file ran. */
@@ -33,8 +35,8 @@ export interface SoakFile {
   /** Its position in the order of all areas and their files. */
   position: number
   inputHash: string
-  /** Otherwise it may run next to others of its kind. */
-  hasMachines: boolean
+  /** It may run next to another of its kind. */
+  isLight: boolean
   /** It uses the cluster that the files of its area share. */
   sharesCluster: boolean
   /** The expected duration until it has passed once. */
@@ -87,6 +89,23 @@ export const firstThatFits = (
  */
 export const inheritsCluster = (file: SoakFile, lastPassed: SoakFile | undefined): boolean =>
   file.sharesCluster && lastPassed?.area === file.area && lastPassed.position < file.position
+
+/**
+ * The files that a lane may take, the best first. An area with a shared cluster stays in one lane, and starts early,
+ * because it cannot be split at the end.
+ * @param busyAreas those of the files that are running
+ */
+export function choicesOfLane(
+  queue: readonly SoakFile[],
+  lastPassed: SoakFile | undefined,
+  busyAreas: readonly string[],
+): SoakFile[] {
+  const rank = (file: SoakFile): number =>
+    Number(inheritsCluster(file, lastPassed)) + Number(file.sharesCluster)
+  return queue
+    .filter(({ isLight, sharesCluster, area }) => isLight && !(sharesCluster && busyAreas.includes(area)))
+    .sort((a, b) => rank(b) - rank(a))
+}
 
 function withHistory(entry: Entry, former: Entry | undefined): Entry {
   const failedOn = former?.freeze === entry.freeze ? former?.failedOn : undefined

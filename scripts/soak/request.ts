@@ -7,6 +7,7 @@ export const usage = `Usage: npm run soak -- [AREA or FILE…] [options] [vitest
 Runs the areas and files in this checkout, by default all of them.
 
   --for DURATION      run failed and stale files for this long, in a worktree at HEAD
+  --serial            never run two files at once, for a slow host
   --status [-o json]  count or list the files by their last result
   --list              list the areas
   --freeze            begin the complete pass that a release needs, at HEAD`
@@ -19,6 +20,7 @@ export interface Request {
   names: string[]
   budgetSeconds?: number
   isJson: boolean
+  isSerial?: true
   vitestOptions: string[]
 }
 
@@ -31,6 +33,7 @@ export function parseRequest(words: readonly string[], env: NodeJS.ProcessEnv): 
     if (word === '--list') return { ...request, action: 'list' }
     if (word === '--freeze') return { ...request, action: 'freeze' }
     if (word === '--status') request.action = 'status'
+    else if (word === '--serial') request.isSerial = true
     else if (word === '--for') request.budgetSeconds = secondsOf(rest.shift() ?? '')
     else if (word === '-o' || word === '--output') {
       if (rest.shift() !== 'json') throw new UsageError('The only output format is json.')

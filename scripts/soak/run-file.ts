@@ -1,13 +1,14 @@
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { cpus, homedir } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { homeFolders } from '../../src/base/system/home.ts'
 import { inheritOwner } from '../../src/base/system/owner.ts'
 import { base } from '../../test/e2e/support/place.ts'
 import { headOf, inputsIn, readFreeze } from './checkout.ts'
 import { type Case, type Entry, type Outcome, outcomeOf, type SoakFile, seedOf } from './ledger.ts'
-import { type RunOptions, runIn } from './processes.ts'
+import { watchOverlap } from './overlap.ts'
+import { runIn } from './processes.ts'
 import { sampleSpeed } from './speed.ts'
 
 export interface Run {
@@ -15,6 +16,8 @@ export interface Run {
   root: string
   /** A temporary folder. */
   scratch: string
+  /** Another file may run meanwhile. */
+  isLane?: boolean
   vitestOptions: readonly string[]
   signal: AbortSignal
 }
@@ -28,11 +31,8 @@ export interface FileResult {
 
 const outputOf = ({ scratch }: Run): string => join(scratch, 'output.log')
 
-/** Such a file shares neither the tests' folder nor the terminal, and cleans up after itself. */
-const apart = ({ scratch }: Run): RunOptions => ({
-  isQuiet: true,
-  env: { TMPDIR: scratch, HOLDFAST_E2E_RUNNER: '' },
-})
+/** A lane has its own folder for temporary files, and with it its own clusters. */
+export const envOf = ({ isLane, scratch }: Run): Record<string, string> => (isLane ? { TMPDIR: scratch } : {})
 
 const busySeconds = (): number =>
   cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0) / 1000
@@ -42,10 +42,7 @@ const busySeconds = (): number =>
  * @returns undefined if it was interrupted
  * @throws if vitest did not get as far as the file
  */
-export async function runFile(
-  { path, area, hasMachines }: SoakFile,
-  run: Run,
-): Promise<FileResult | undefined> {
+export async function runFile({ path, area }: SoakFile, run: Run): Promise<FileResult | undefined> {
   const { root, vitestOptions, signal } = run
   const report = join(run.scratch, 'report.json')
   rmSync(report, { force: true })
@@ -59,10 +56,11 @@ export async function runFile(
   ]
   const [startedMs, busyBefore, endSampling] = [performance.now(), busySeconds(), sampleSpeed()]
 
-  const code = await runIn(root, vitest, { signal, log: outputOf(run), ...(!hasMachines && apart(run)) })
+  const endOverlap = watchOverlap()
+  const code = await runIn(root, vitest, { signal, log: outputOf(run), isQuiet: run.isLane, env: envOf(run) })
 
-  const sampleMs = endSampling()
-  if (!hasMachines) console.log(readFileSync(outputOf(run), 'utf8'))
+  const [sampleMs, sharedSeconds] = [endSampling(), endOverlap()]
+  if (run.isLane) console.log(readFileSync(outputOf(run), 'utf8'))
   if (code === null && signal.aborted) return undefined
   const files: { assertionResults: Case[] }[] = existsSync(report)
     ? JSON.parse(readFileSync(report, 'utf8')).testResults
@@ -79,6 +77,7 @@ export async function runFile(
     seconds: Math.ceil((performance.now() - startedMs) / 1000),
     cpuSeconds: Math.round(busySeconds() - busyBefore),
     sampleMs,
+    ...(sharedSeconds > 0 && { sharedSeconds }),
   }
   const whyInvalid = Object.entries({
     'its inputs changed while it ran': inputsIn(root)(path).inputHash !== inputs.inputHash,
@@ -99,8 +98,9 @@ export function saveLogs({ path }: SoakFile, run: Run): string {
   mkdirSync(folder, { recursive: true, mode: 0o700 })
   copyFileSync(outputOf(run), join(folder, 'output.log'))
   const logs = ['.', '-xdev', '-type', 'f', '-name', '*.log', '-size', '-20M']
-  if (existsSync(base))
-    spawnSync('find', [...logs, '-exec', 'cp', '--parents', '-t', folder, '{}', '+'], { cwd: base })
+  const cwd = run.isLane ? join(run.scratch, basename(base)) : base
+  if (existsSync(cwd))
+    spawnSync('find', [...logs, '-exec', 'cp', '--parents', '-t', folder, '{}', '+'], { cwd })
   inheritOwner(join(all, '..'), 0)
   inheritOwner(all)
   return folder

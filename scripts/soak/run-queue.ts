@@ -5,6 +5,7 @@ import { mapLimit } from '../../src/base/pool.ts'
 import { keep } from '../../test/e2e/support/place.ts'
 import { readLedger, saveResults } from './checkout.ts'
 import {
+  choicesOfLane,
   type Entry,
   expectedSeconds,
   firstThatFits,
@@ -13,13 +14,15 @@ import {
   type SoakFile,
 } from './ledger.ts'
 import { runIn } from './processes.ts'
-import { type FileResult, type Run, runFile, saveLogs } from './run-file.ts'
+import { envOf, type FileResult, type Run, runFile, saveLogs } from './run-file.ts'
 
 interface Soak extends Run {
   /** The checkout that has the ledger. */
   checkout: string
   /** Since the start of this process. Infinite without `--for`. */
   budgetSeconds: number
+  /** No two files run at once. */
+  isSerial: boolean
 }
 
 const preparation = [
@@ -28,8 +31,10 @@ const preparation = [
   ['node', 'scripts/install-for-tests.ts'],
 ]
 
-/** A file without machines keeps about one core busy. */
+/** A light file keeps about one core busy. */
 const lanes = [1, 2]
+
+const failedBefore = ', but it has failed on this code before'
 
 const minutes = (seconds: number): string => `${(seconds / 60).toFixed(1)} min`
 
@@ -37,58 +42,79 @@ const minutes = (seconds: number): string => `${(seconds / 60).toFixed(1)} min`
 export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<boolean> {
   const ledger = readLedger(soak.checkout)
   const queue = new Set(files)
-  const next = (among = [...queue]): SoakFile | undefined =>
+  const next = (among: readonly SoakFile[]): SoakFile | undefined =>
     soak.signal.aborted ? undefined : firstThatFits(among, ledger, soak.budgetSeconds - process.uptime())
+  const lightJobs = files
+    .filter(({ isLight }) => isLight)
+    .map((one) => (one.sharesCluster ? one.area : one.path))
+  const usesLanes = !soak.isSerial && !keep && new Set(lightJobs).size > 1
   const results: Record<string, Entry> = {}
   const summary: string[] = []
-  let lastPassed: SoakFile | undefined
-  let mayHaveClusters = false
+  /** The area of each lane's last file. */
+  const areaOf = new Map<Run, string>()
   let isOk = true
   let saving = Promise.resolve('')
 
-  async function runOne(file: SoakFile, run: Run): Promise<void> {
-    queue.delete(file)
+  /** @returns whether it left its cluster in order */
+  async function runOne(file: SoakFile, run: Run): Promise<boolean> {
     console.log(`\n== ${file.path} (about ${minutes(expectedSeconds(file, ledger))})`)
     const result = await runFile(file, run)
-    if (!result) return void queue.add(file)
-    lastPassed = result.outcome === 'failed' ? undefined : file
-    isOk &&= result.outcome !== 'failed'
+    if (!result) {
+      queue.add(file)
+      return false
+    }
     saving = saving.then(() => record(file, result, results, soak))
     const note = await saving
+    isOk &&= result.outcome !== 'failed' && note !== failedBefore
     const logs = result.outcome === 'failed' ? `\n  Logs: ${trySaveLogs(file, run)}` : ''
     summary.push(`${file.path}: ${result.outcome} after ${minutes(result.details.seconds)}${note}${logs}`)
     console.log(summary.at(-1))
+    return result.outcome !== 'failed'
   }
 
-  async function runWithoutMachines(lane: number): Promise<void> {
-    const run = { ...soak, scratch: join(soak.scratch, String(lane)) }
-    const nextOne = (): SoakFile | undefined => next([...queue].filter(({ hasMachines }) => !hasMachines))
+  /** Runs files one after the other while there is a choice, and then removes their clusters. */
+  async function runAll(run: Run, choose: (lastPassed?: SoakFile) => SoakFile | undefined): Promise<void> {
+    let lastPassed: SoakFile | undefined
+    let mayHaveClusters = false
+    try {
+      for (let file = choose(); file; file = choose(lastPassed)) {
+        if (mayHaveClusters && !inheritsCluster(file, lastPassed)) {
+          await removeClusters(run)
+          mayHaveClusters = false
+          // That took time, so choose again.
+          continue
+        }
+        queue.delete(file)
+        areaOf.set(run, file.area)
+        mayHaveClusters = true
+        lastPassed = (await runOne(file, run)) ? file : undefined
+      }
+    } finally {
+      areaOf.delete(run)
+      if (mayHaveClusters && !keep) await removeClusters(run)
+    }
+  }
+
+  function runLane(lane: number): Promise<void> {
+    const run = { ...soak, scratch: join(soak.scratch, String(lane)), isLane: true }
+    const busyAreas = (): string[] => [...areaOf].flatMap(([other, area]) => (other === run ? [] : [area]))
     mkdirSync(run.scratch, { recursive: true })
-    for (let file = nextOne(); file; file = nextOne()) await runOne(file, run)
+    return runAll(run, (lastPassed) => next(choicesOfLane([...queue], lastPassed, busyAreas())))
+  }
+
+  const nextAlone = (): SoakFile | undefined => {
+    const file = next([...queue])
+    return usesLanes && file?.isLight ? undefined : file
   }
 
   try {
-    if (next()) await prepare(soak)
-    for (let file = next(); file; file = next()) {
-      if (mayHaveClusters && !inheritsCluster(file, lastPassed)) {
-        await removeClusters(soak)
-        mayHaveClusters = false
-        // That took time, so choose again.
-        continue
-      }
-      mayHaveClusters = file.hasMachines
-      await (file.hasMachines ? runOne(file, soak) : mapLimit(lanes, lanes.length, runWithoutMachines))
-    }
-    if (queue.size > 0)
-      summary.push(
-        leftOver(
-          [...queue].map((file) => expectedSeconds(file, ledger)),
-          soak,
-        ),
-      )
+    if (next(files)) await prepare(soak)
+    while (next([...queue]))
+      await (nextAlone() ? runAll(soak, nextAlone) : mapLimit(lanes, lanes.length, runLane))
+    const left = [...queue].map((file) => expectedSeconds(file, ledger))
+    if (left.length > 0) summary.push(leftOver(left, soak))
   } finally {
     console.log(`\n${summary.join('\n')}`)
-    if (mayHaveClusters && !keep) await removeClusters(soak)
   }
   return isOk
 }
@@ -103,8 +129,8 @@ async function prepare(soak: Soak): Promise<void> {
   if (!keep && !signal.aborted) await removeClusters(soak)
 }
 
-async function removeClusters({ root }: Soak): Promise<void> {
-  if ((await runIn(root, ['node', 'scripts/soak/remove-clusters.ts'])) !== 0)
+async function removeClusters(run: Run): Promise<void> {
+  if ((await runIn(run.root, ['node', 'scripts/soak/remove-clusters.ts'], { env: envOf(run) })) !== 0)
     throw new Error('The test clusters could not be removed. See above.')
 }
 
@@ -122,7 +148,7 @@ async function record(
   results[path] = { result: outcome, ...details }
   try {
     await saveResults(checkout, results)
-    if (readLedger(checkout)[path]?.result !== outcome) return ', but it has failed on this code before'
+    if (readLedger(checkout)[path]?.result !== outcome) return failedBefore
     return details.uncommitted ? ', on uncommitted changes' : ''
   } catch (error) {
     return ` (not saved yet: ${messageOf(error)})`

@@ -16,6 +16,7 @@ test.each([
   ['a busy slow host', { sampleMs: slow, cpuSeconds: 520 }, 100],
   ['a slow host that waits half of the time', { sampleMs: slow, cpuSeconds: 260 }, 180],
   ['a slow host that only waits', { sampleMs: slow, cpuSeconds: 0 }, 260],
+  ['a file that ran next to another one', { sampleMs: slow, cpuSeconds: 520, sharedSeconds: 260 }, 50],
   ['a host of unknown speed', { cpuSeconds: 520 }, 260],
   ['a faster host', { sampleMs: 3, cpuSeconds: 520 }, 260],
   ['a failure that ended the file early', { sampleMs: slow, cpuSeconds: 520, lastPassSeconds: 520 }, 200],

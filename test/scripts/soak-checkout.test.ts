@@ -20,7 +20,7 @@ import {
   removeWorktrees,
 } from '../../scripts/soak/checkout.ts'
 import { inputsOf } from '../../scripts/soak/inputs.ts'
-import { areas, withoutMachines } from '../areas.ts'
+import { areas, lightFiles } from '../areas.ts'
 
 const one = 'test/soak/a/one.test.ts'
 const manual = 'test/soak/manual/guides.test.ts'
@@ -86,13 +86,13 @@ test('every area has files, and every soak file has one area', () => {
   ).toEqual(globSync('test/soak/**/*.test.ts', { cwd }).sort())
 })
 
-test('no file that runs side by side creates machines', () => {
+test('no file that runs side by side judges speed', () => {
   const cwd = join(import.meta.dirname, '../..')
-  const creates = /sharedCluster|Bed\(|startHosts|support\/holdfast\.ts/
-  const paths = globSync(withoutMachines, { cwd })
+  const judges = /inTime|watchForOutage/
+  const paths = globSync(lightFiles, { cwd })
 
   expect(paths).not.toEqual([])
-  expect(paths.filter((path) => creates.test(readFileSync(join(cwd, path), 'utf8')))).toEqual([])
+  expect(paths.filter((path) => judges.test(readFileSync(join(cwd, path), 'utf8')))).toEqual([])
 })
 
 test('a test depends on the product and its support files, but not on other tests or the ledger', () => {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import {
   byStatus,
+  choicesOfLane,
   dueFiles,
   type Entry,
   expectedSeconds,
@@ -22,7 +23,7 @@ const filesNamed = (...paths: string[]): SoakFile[] =>
     area: path.charAt(0),
     position,
     inputHash: 'now',
-    hasMachines: true,
+    isLight: false,
     sharesCluster: true,
     estimatedSeconds: 600,
   }))
@@ -202,4 +203,16 @@ describe('arguments', () => {
     '`%s` is refused',
     (line) => expect(() => parse(line)).toThrow(UsageError),
   )
+})
+
+test('a lane keeps to its cluster, starts the others early, and leaves the other lane its own', () => {
+  const [alone, ...light] = filesNamed('a1', 'b1', 'c1', 'd1', 'd2', 'e1')
+  const files = [
+    alone,
+    ...light.map((file) => ({ ...file, isLight: true, sharesCluster: file.area !== 'b' })),
+  ]
+
+  const choices = choicesOfLane(files.toSpliced(3, 1), files[3], ['b', 'e'])
+
+  expect(pathsOf(choices)).toEqual(['d2', 'c1', 'b1'])
 })

@@ -48,7 +48,7 @@ const users = {
 }
 
 beforeAll(async () => {
-  const dir = await mkdtemp(join(tmpdir(), 'hf-in-'))
+  const dir = await mkdtemp(join(tmpdir(), `holdfast-test-${process.pid}-`))
   home = { ...resolveHome({ HOLDFAST_HOME: dir }), cache: resolveHome().cache }
   ;[classic, rust] = (await startHosts({ names: ['host-a', 'host-b'], home })) as [TestHost, TestHost]
   for (const [user, sudo] of Object.entries(users)) await requireSudoPassword(classic, { ...sudo, user })
