@@ -26,8 +26,8 @@ for (const name of readdirSync(tmpdir())) {
   const owner = ownerOf(name)
   if (!owner || existsSync(`/proc/${owner}`)) continue
   const base = join(tmpdir(), name)
-  // The numbered folders are the soak's lanes.
-  const homes = ['.', ...globSync(['*', '[0-9]/*', '[0-9]/*/*'], { cwd: base })]
+  // A lane of the soak has the tests' folder inside its own.
+  const homes = ['.', ...globSync(['*', 'holdfast-e2e/*'], { cwd: base })]
     .map((path) => join(base, path))
     .filter((path) => lstatSync(path).isDirectory())
   console.log(`cleaning up after the test run of process ${owner}: ${base}`)

@@ -46,8 +46,8 @@ export const lightFiles: string[] = [
   'test/soak/{hosts-diagnose,hosts-repair}/{old-versions,one-master}.test.ts',
   'test/soak/{hosts-installed/*,hosts-kubespray/*,hosts-packages/create,hosts-unfriendly/{0-bare,create}}.test.ts',
   'test/soak/{destinations/0-hosts,hosts/{full-disk,ssh-logins},hosts-versions/oldest,snapshots/3-hosts}.test.ts',
-  // Mostly waiting for the agents.
-  'test/soak/hosts-healing/*.test.ts',
+  // More hosts, which mostly wait.
+  'test/soak/{hosts-healing/*,hosts-diagnose/three-masters,inspect/1-hosts,power/1-hosts}.test.ts',
 ]
 
 export const minutesOf = (area: string): number => listed[area]?.minutes ?? 30

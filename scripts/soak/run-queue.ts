@@ -1,4 +1,5 @@
-import { mkdirSync } from 'node:fs'
+import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { messageOf } from '../../src/base/errors.ts'
 import { mapLimit } from '../../src/base/pool.ts'
@@ -95,11 +96,11 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
     }
   }
 
-  function runLane(lane: number): Promise<void> {
-    const run = { ...soak, scratch: join(soak.scratch, String(lane)), isLane: true }
+  async function runLane(): Promise<void> {
+    const run = { ...soak, scratch: makeLaneFolder(), isLane: true }
     const busyAreas = (): string[] => [...areaOf].flatMap(([other, area]) => (other === run ? [] : [area]))
-    mkdirSync(run.scratch, { recursive: true })
-    return runAll(run, (lastPassed) => next(choicesOfLane([...queue], lastPassed, busyAreas())))
+    await runAll(run, (lastPassed) => next(choicesOfLane([...queue], lastPassed, busyAreas())))
+    rmSync(run.scratch, { recursive: true, force: true })
   }
 
   const nextAlone = (): SoakFile | undefined => {
@@ -117,6 +118,15 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
     console.log(`\n${summary.join('\n')}`)
   }
   return isOk
+}
+
+/** Its path is short, because SSH's sockets are below it. After a kill, scripts/clean-leftovers.ts finds it. */
+function makeLaneFolder(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'hf-test-'))
+  writeFileSync(join(folder, 'owner'), String(process.pid))
+  // Some tests run the project as another user.
+  chmodSync(folder, 0o755)
+  return folder
 }
 
 async function prepare(soak: Soak): Promise<void> {

@@ -48,7 +48,9 @@ const users = {
 }
 
 beforeAll(async () => {
-  const dir = await mkdtemp(join(tmpdir(), `holdfast-test-${process.pid}-`))
+  const dir = await mkdtemp(join(tmpdir(), 'hf-hosts-'))
+  // For scripts/clean-leftovers.ts.
+  await writeFile(join(dir, 'owner'), String(process.pid))
   home = { ...resolveHome({ HOLDFAST_HOME: dir }), cache: resolveHome().cache }
   ;[classic, rust] = (await startHosts({ names: ['host-a', 'host-b'], home })) as [TestHost, TestHost]
   for (const [user, sudo] of Object.entries(users)) await requireSudoPassword(classic, { ...sudo, user })
