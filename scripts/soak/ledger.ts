@@ -91,20 +91,24 @@ export const inheritsCluster = (file: SoakFile, lastPassed: SoakFile | undefined
   file.sharesCluster && lastPassed?.area === file.area && lastPassed.position < file.position
 
 /**
- * The files that a lane may take, the best first. An area with a shared cluster stays in one lane, and starts early,
- * because it cannot be split at the end.
- * @param busyAreas those of the files that are running
+ * The files that a lane may take, the best first. An area with a shared cluster starts early. A second lane joins it
+ * only if nothing else is left, because that takes another cluster, and then begins in the middle.
+ * @param busyAreas those of the other lanes
  */
 export function choicesOfLane(
   queue: readonly SoakFile[],
   lastPassed: SoakFile | undefined,
   busyAreas: readonly string[],
 ): SoakFile[] {
-  const rank = (file: SoakFile): number =>
-    Number(inheritsCluster(file, lastPassed)) + Number(file.sharesCluster)
-  return queue
-    .filter(({ isLight, sharesCluster, area }) => isLight && !(sharesCluster && busyAreas.includes(area)))
-    .sort((a, b) => rank(b) - rank(a))
+  const light = queue.filter(({ isLight }) => isLight)
+  const sharing = light.filter(({ sharesCluster }) => sharesCluster)
+  const busy = sharing.filter(({ area }) => busyAreas.includes(area))
+  return [
+    ...sharing.filter((file) => inheritsCluster(file, lastPassed)),
+    ...sharing.filter((file) => !busy.includes(file)),
+    ...light.filter(({ sharesCluster }) => !sharesCluster),
+    ...busy.slice(Math.floor(busy.length / 2)),
+  ]
 }
 
 function withHistory(entry: Entry, former: Entry | undefined): Entry {

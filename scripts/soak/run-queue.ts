@@ -45,10 +45,7 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   const queue = new Set(files)
   const next = (among: readonly SoakFile[]): SoakFile | undefined =>
     soak.signal.aborted ? undefined : firstThatFits(among, ledger, soak.budgetSeconds - process.uptime())
-  const lightJobs = files
-    .filter(({ isLight }) => isLight)
-    .map((one) => (one.sharesCluster ? one.area : one.path))
-  const usesLanes = !soak.isSerial && !keep && new Set(lightJobs).size > 1
+  const usesLanes = !soak.isSerial && !keep && files.filter(({ isLight }) => isLight).length > 1
   const results: Record<string, Entry> = {}
   const summary: string[] = []
   /** The area of each lane's last file. */

@@ -205,14 +205,11 @@ describe('arguments', () => {
   )
 })
 
-test('a lane keeps to its cluster, starts the others early, and leaves the other lane its own', () => {
-  const [alone, ...light] = filesNamed('a1', 'b1', 'c1', 'd1', 'd2', 'e1')
-  const files = [
-    alone,
-    ...light.map((file) => ({ ...file, isLight: true, sharesCluster: file.area !== 'b' })),
-  ]
+test("a lane keeps to its cluster, starts the others early, and joins the other lane's last", () => {
+  const [alone, ...others] = filesNamed('a1', 'b1', 'c1', 'd1', 'd2', 'e1', 'e2', 'e3', 'e4')
+  const light = others.map((file) => ({ ...file, isLight: true, sharesCluster: file.area !== 'b' }))
 
-  const choices = choicesOfLane(files.toSpliced(3, 1), files[3], ['b', 'e'])
+  const choices = choicesOfLane([alone, ...light.toSpliced(2, 1)], light[2], ['b', 'e'])
 
-  expect(pathsOf(choices)).toEqual(['d2', 'c1', 'b1'])
+  expect([...new Set(pathsOf(choices))]).toEqual(['d2', 'c1', 'b1', 'e3', 'e4'])
 })
