@@ -18,7 +18,7 @@ const listed: Record<string, Area> = {
   fleet: { folders: ['fleet-changes', 'fleet-data'] },
   'fleet-clouds': { folders: ['fleet-aws', 'fleet-hosts'] },
   'hosts-create': { folders: ['hosts-installed'] },
-  'hosts-healing': { minutes: 100 },
+  'hosts-healing': { minutes: 70 },
   'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
   'lived-in': { folders: ['joining'] },
   repair: { folders: ['replacing'] },
@@ -37,7 +37,7 @@ export const areas: Record<string, string[]> = Object.fromEntries(
   }),
 )
 
-/** They leave about one core idle, and judge no speed, so two of them run side by side. */
+/** They leave about one core idle, and judge neither speed nor failed requests, so two of them run side by side. */
 export const lightFiles: string[] = [
   // No machines.
   'test/soak/{applications,aws-self-test,charts,commands,inspect,power,snapshots}/0-*.test.ts',

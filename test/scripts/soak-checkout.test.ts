@@ -86,9 +86,9 @@ test('every area has files, and every soak file has one area', () => {
   ).toEqual(globSync('test/soak/**/*.test.ts', { cwd }).sort())
 })
 
-test('no file that runs side by side judges speed', () => {
+test('no file that runs side by side judges speed or failed requests', () => {
   const cwd = join(import.meta.dirname, '../..')
-  const judges = /inTime|watchForOutage/
+  const judges = /inTime|watchForOutage|failures: \[\]|failures\)\.to/
   const paths = globSync(lightFiles, { cwd })
 
   expect(paths).not.toEqual([])

@@ -1,19 +1,20 @@
-import { rename } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
+import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
 import { certificatesIn } from '../../../src/state/pki/certificates.ts'
 import { keyIdIn } from '../../../src/state/pki/token-keys.ts'
 import { sh, withEtcdctl } from '../../e2e/support/administrator.ts'
 import { call, ensure, get, type Target, targetIn } from '../../e2e/support/client.ts'
-import { healingBed } from '../../e2e/support/healing-bed.ts'
-import { expectReporting } from '../../e2e/support/host-bed.ts'
+import { expectReporting, hostBed } from '../../e2e/support/host-bed.ts'
 import { runAt } from '../../e2e/support/operator.ts'
+import { untilMasters } from '../../e2e/support/pool.ts'
 import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 
-/** The files after this one fail over and recover with the new keys. */
-const { bed, untilWhole } = healingBed()
+/** Three masters and a spare that Holdfast created. */
+const bed = hostBed('abcd')
 const { start, run, host } = bed
 const timeout = 1_800_000
 const core = '/api/v1/namespaces/default'
@@ -74,6 +75,15 @@ async function oldAuthoritiesAreRefused(): Promise<void> {
 }
 
 beforeAll(async () => {
+  const hosts = bed.hosts.map(({ name, ssh }, at) => ({ name, role: at < 3 ? 'master' : 'spare', ...ssh }))
+  const spec = {
+    hosts,
+    addons: { storage: false, metricsServer: false },
+    repair: { after: '30s', boot: '30s' },
+  }
+  const file = await bed.declare(spec)
+  await run(['create', '-f', file, '--accept-new-host-keys'])
+  await run(['update', 'cluster', 'farm', '--yes'])
   former = admin = await readAdmin()
   await ensure(admin, '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings', {
     metadata: { name: 'writer' },
@@ -155,14 +165,17 @@ test('a backup from before restores without the operator’s key, and brings no 
   timeout,
 }, async () => {
   const [{ uuid }] = JSON.parse(await run(['backup', 'create', 'farm', '--output=json']))
-  const key = join(bed.computer, 'backup.key')
-  await rename(key, `${key}.away`)
-  onTestFinished(() => rename(`${key}.away`, key))
+  await rm(join(bed.computer, 'backup.key'))
 
   await run(['etcd', 'restore', backup.id, '--cluster=farm', '--yes', '--no-backup'])
 
   expect(uuid).toBe(backup.uuid)
   await oldAuthoritiesAreRefused()
   await oldTokensAreRefused()
-  expect((await untilWhole()).spare).toBe(host('d'))
+})
+
+test('the spare takes a dead master’s place', async () => {
+  await killMachine(bed.home, host('b').machine)
+
+  await untilMasters(admin, [...'acd'].map(host))
 })
