@@ -37,7 +37,7 @@ export const areas: Record<string, string[]> = Object.fromEntries(
   }),
 )
 
-/** They leave about one core idle, and judge neither speed nor failed requests, so two of them run side by side. */
+/** They are small, and judge neither speed nor failed requests, so two of them run side by side. */
 export const lightFiles: string[] = [
   // No machines.
   'test/soak/{applications,aws-self-test,charts,commands,inspect,power,snapshots}/0-*.test.ts',
@@ -46,8 +46,6 @@ export const lightFiles: string[] = [
   'test/soak/{hosts-diagnose,hosts-repair}/{old-versions,one-master}.test.ts',
   'test/soak/{hosts-installed/*,hosts-kubespray/*,hosts-packages/create,hosts-unfriendly/{0-bare,create}}.test.ts',
   'test/soak/{destinations/0-hosts,hosts/{full-disk,ssh-logins},hosts-versions/oldest,snapshots/3-hosts}.test.ts',
-  // More hosts, which mostly wait.
-  'test/soak/{hosts-healing/*,hosts-diagnose/three-masters,inspect/1-hosts,power/1-hosts}.test.ts',
 ]
 
 export const minutesOf = (area: string): number => listed[area]?.minutes ?? 30

@@ -90,27 +90,6 @@ export const firstThatFits = (
 export const inheritsCluster = (file: SoakFile, lastPassed: SoakFile | undefined): boolean =>
   file.sharesCluster && lastPassed?.area === file.area && lastPassed.position < file.position
 
-/**
- * The files that a lane may take, the best first. An area with a shared cluster starts early. A second lane joins it
- * only if nothing else is left, because that takes another cluster, and then begins in the middle.
- * @param busyAreas those of the other lanes
- */
-export function choicesOfLane(
-  queue: readonly SoakFile[],
-  lastPassed: SoakFile | undefined,
-  busyAreas: readonly string[],
-): SoakFile[] {
-  const light = queue.filter(({ isLight }) => isLight)
-  const sharing = light.filter(({ sharesCluster }) => sharesCluster)
-  const busy = sharing.filter(({ area }) => busyAreas.includes(area))
-  return [
-    ...sharing.filter((file) => inheritsCluster(file, lastPassed)),
-    ...sharing.filter((file) => !busy.includes(file)),
-    ...light.filter(({ sharesCluster }) => !sharesCluster),
-    ...busy.slice(Math.floor(busy.length / 2)),
-  ]
-}
-
 function withHistory(entry: Entry, former: Entry | undefined): Entry {
   const failedOn = former?.freeze === entry.freeze ? former?.failedOn : undefined
   if (entry.result === 'passed' && !failedOn?.includes(entry.inputHash)) return { ...entry, failedOn }

@@ -6,7 +6,6 @@ import { mapLimit } from '../../src/base/pool.ts'
 import { keep } from '../../test/e2e/support/place.ts'
 import { readLedger, saveResults } from './checkout.ts'
 import {
-  choicesOfLane,
   type Entry,
   expectedSeconds,
   firstThatFits,
@@ -48,8 +47,6 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   const usesLanes = !soak.isSerial && !keep && files.filter(({ isLight }) => isLight).length > 1
   const results: Record<string, Entry> = {}
   const summary: string[] = []
-  /** The area of each lane's last file. */
-  const areaOf = new Map<Run, string>()
   let isOk = true
   let saving = Promise.resolve('')
 
@@ -71,11 +68,11 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   }
 
   /** Runs files one after the other while there is a choice, and then removes their clusters. */
-  async function runAll(run: Run, choose: (lastPassed?: SoakFile) => SoakFile | undefined): Promise<void> {
+  async function runAll(run: Run, choose: () => SoakFile | undefined): Promise<void> {
     let lastPassed: SoakFile | undefined
     let mayHaveClusters = false
     try {
-      for (let file = choose(); file; file = choose(lastPassed)) {
+      for (let file = choose(); file; file = choose()) {
         if (mayHaveClusters && !inheritsCluster(file, lastPassed)) {
           await removeClusters(run)
           mayHaveClusters = false
@@ -83,20 +80,17 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
           continue
         }
         queue.delete(file)
-        areaOf.set(run, file.area)
         mayHaveClusters = true
         lastPassed = (await runOne(file, run)) ? file : undefined
       }
     } finally {
-      areaOf.delete(run)
       if (mayHaveClusters && !keep) await removeClusters(run)
     }
   }
 
   async function runLane(): Promise<void> {
     const run = { ...soak, scratch: makeLaneFolder(), isLane: true }
-    const busyAreas = (): string[] => [...areaOf].flatMap(([other, area]) => (other === run ? [] : [area]))
-    await runAll(run, (lastPassed) => next(choicesOfLane([...queue], lastPassed, busyAreas())))
+    await runAll(run, () => next([...queue].filter(({ isLight }) => isLight)))
     rmSync(run.scratch, { recursive: true, force: true })
   }
 

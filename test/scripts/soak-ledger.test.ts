@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import {
   byStatus,
-  choicesOfLane,
   dueFiles,
   type Entry,
   expectedSeconds,
@@ -203,13 +202,4 @@ describe('arguments', () => {
     '`%s` is refused',
     (line) => expect(() => parse(line)).toThrow(UsageError),
   )
-})
-
-test("a lane keeps to its cluster, starts the others early, and joins the other lane's last", () => {
-  const [alone, ...others] = filesNamed('a1', 'b1', 'c1', 'd1', 'd2', 'e1', 'e2', 'e3', 'e4')
-  const light = others.map((file) => ({ ...file, isLight: true, sharesCluster: file.area !== 'b' }))
-
-  const choices = choicesOfLane([alone, ...light.toSpliced(2, 1)], light[2], ['b', 'e'])
-
-  expect([...new Set(pathsOf(choices))]).toEqual(['d2', 'c1', 'b1', 'e3', 'e4'])
 })

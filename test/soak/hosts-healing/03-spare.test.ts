@@ -73,6 +73,7 @@ test('a member that was stopped on purpose stays, and a kubelet that stopped is 
   await sh(spare, 'systemctl is-active kubelet')
   await validated(/it is left alone: a component is stopped on purpose/)
   await run(['component', 'start', '--name=farm'])
+  await farm.untilWhole()
 })
 
 test('validate and get machines report an outdated spare', async () => {
