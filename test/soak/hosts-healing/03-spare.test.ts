@@ -116,7 +116,7 @@ test('an update prepares that spare again', async () => {
   await validated(/Self-healing is ready +yes +spare: host-d/)
 })
 
-test('the spare replaces the failed leader, and no update undoes that', async () => {
+test('the spare replaces the failed leader with the declared settings, and no update undoes that', async () => {
   if (!(await leads(host('b')))) await hostFaults(bed).apply('b leads')
   const [dead, ...others] = await leaderFirst(masters)
   const writer = await startWriter(through(others[0]), 10_000)
@@ -134,19 +134,20 @@ test('the spare replaces the failed leader, and no update undoes that', async ()
   )
   spare = dead
   expect(writes.lost).toEqual([])
+  const own = ['--server=https://127.0.0.1:6443', '--insecure-skip-tls-verify', `--token=${declaredToken}`]
+  await sh(host('d'), 'kubectl "$@" get nodes', ...own)
   await run(['replace', '-f', await bed.declare(farm.spec)])
-  expect(await plan()).toMatchObject({ steps: [] })
+  // A spare has the settings of a worker on record.
+  expect(await plan()).toMatchObject({ steps: [{ action: 'configure-host', nodes: ['host-d'] }] })
   expect((await start(['update', 'cluster', 'farm', '--yes'])).said).toContain(
     `host-d has replaced ${dead.name}`,
   )
-  await untilMasters(through(others[0]), masters, 0)
+  await untilMasters(through(others[0]), masters)
+  expect(await plan()).toMatchObject({ steps: [] })
   console.log(await run(['get', 'machines', '--name=farm']), await run(['events', '--name=farm']))
 })
 
-test('the new master has the declared settings, and shares a zone, which is reported', async () => {
-  const own = ['--server=https://127.0.0.1:6443', '--insecure-skip-tls-verify', `--token=${declaredToken}`]
-
-  await sh(host('d'), 'kubectl "$@" get nodes', ...own)
+test('that failover has put two masters into one zone, which is reported', async () => {
   await validated(/host-a and host-d are in zone r/)
   expect(await run(['events', '--name=farm'])).toContain('are in zone r')
 })
@@ -162,7 +163,10 @@ test('the master that returns becomes the spare, and keeps its old data', async 
   await sh(spare, 'ls -d /var/lib/etcd/set-aside-*/member/wal && test -e /etc/kubernetes/pki/ca.key')
   await untilMasters(through(spare), masters)
   await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
-  expect(await plan()).toMatchObject({ steps: [] })
+  expect((await plan()).steps.map(({ action, nodes }) => `${action} ${nodes}`)).toEqual([
+    `configure-host ${spare.name}`,
+    `prepare-spares ${spare.name}`,
+  ])
 })
 
 test('a spare replaces a master whose disk is missing, and nothing joins on the disk beneath the mount', async () => {
