@@ -37,15 +37,10 @@ export const areas: Record<string, string[]> = Object.fromEntries(
   }),
 )
 
-/** They are small, and judge neither speed nor failed requests, so two of them run side by side. */
-export const lightFiles: string[] = [
-  // No machines.
-  'test/soak/{applications,aws-self-test,charts,commands,inspect,power,snapshots}/0-*.test.ts',
-  'test/soak/{aws-worker-zones/*,destinations/0-servers,recovery/etcd-*,snapshots/1-oldest,watching/rules}.test.ts',
-  // One or two hosts.
-  'test/soak/{hosts-diagnose,hosts-repair}/{old-versions,one-master}.test.ts',
-  'test/soak/{hosts-installed/*,hosts-kubespray/*,hosts-packages/create,hosts-unfriendly/{0-bare,create}}.test.ts',
-  'test/soak/{destinations/0-hosts,hosts/{full-disk,ssh-logins},hosts-versions/oldest,snapshots/3-hosts}.test.ts',
+/** They judge speed, so no other file runs next to them. */
+export const soloFiles: string[] = [
+  'test/soak/{changes,commands,conformance,fleet,fleet-hosts,hosts-faults,hosts-vm,vm}/*.test.ts',
+  'test/soak/healing/0[45]-*.test.ts',
 ]
 
 export const minutesOf = (area: string): number => listed[area]?.minutes ?? 30

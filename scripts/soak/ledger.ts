@@ -35,8 +35,8 @@ export interface SoakFile {
   /** Its position in the order of all areas and their files. */
   position: number
   inputHash: string
-  /** It may run next to another of its kind. */
-  isLight: boolean
+  /** No other file may run next to it. */
+  isSolo: boolean
   /** It uses the cluster that the files of its area share. */
   sharesCluster: boolean
   /** The expected duration until it has passed once. */
@@ -89,6 +89,20 @@ export const firstThatFits = (
  */
 export const inheritsCluster = (file: SoakFile, lastPassed: SoakFile | undefined): boolean =>
   file.sharesCluster && lastPassed?.area === file.area && lastPassed.position < file.position
+
+/**
+ * The files that a lane may take, the best first. It keeps to its cluster, and leaves those of the other lanes to them.
+ * @param running the last file of each other lane
+ */
+export function choicesOfLane(
+  queue: readonly SoakFile[],
+  lastPassed: SoakFile | undefined,
+  running: readonly SoakFile[],
+): SoakFile[] {
+  const free = queue.filter((file) => !file.isSolo && !running.some((other) => inheritsCluster(file, other)))
+  const heirs = free.filter((file) => inheritsCluster(file, lastPassed))
+  return [...heirs.sort((a, b) => a.position - b.position), ...free]
+}
 
 function withHistory(entry: Entry, former: Entry | undefined): Entry {
   const failedOn = former?.freeze === entry.freeze ? former?.failedOn : undefined

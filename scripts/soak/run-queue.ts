@@ -6,6 +6,7 @@ import { mapLimit } from '../../src/base/pool.ts'
 import { keep } from '../../test/e2e/support/place.ts'
 import { readLedger, saveResults } from './checkout.ts'
 import {
+  choicesOfLane,
   type Entry,
   expectedSeconds,
   firstThatFits,
@@ -31,7 +32,7 @@ const preparation = [
   ['node', 'scripts/install-for-tests.ts'],
 ]
 
-/** A light file keeps about one core busy. */
+/** A file keeps about one core busy. */
 const lanes = [1, 2]
 
 const failedBefore = ', but it has failed on this code before'
@@ -44,9 +45,10 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   const queue = new Set(files)
   const next = (among: readonly SoakFile[]): SoakFile | undefined =>
     soak.signal.aborted ? undefined : firstThatFits(among, ledger, soak.budgetSeconds - process.uptime())
-  const usesLanes = !soak.isSerial && !keep && files.filter(({ isLight }) => isLight).length > 1
+  const usesLanes = !soak.isSerial && !keep && files.filter(({ isSolo }) => !isSolo).length > 1
   const results: Record<string, Entry> = {}
   const summary: string[] = []
+  const lastFileOf = new Map<Run, SoakFile>()
   let isOk = true
   let saving = Promise.resolve('')
 
@@ -68,11 +70,11 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   }
 
   /** Runs files one after the other while there is a choice, and then removes their clusters. */
-  async function runAll(run: Run, choose: () => SoakFile | undefined): Promise<void> {
+  async function runAll(run: Run, choose: (lastPassed?: SoakFile) => SoakFile | undefined): Promise<void> {
     let lastPassed: SoakFile | undefined
     let mayHaveClusters = false
     try {
-      for (let file = choose(); file; file = choose()) {
+      for (let file = choose(); file; file = choose(lastPassed)) {
         if (mayHaveClusters && !inheritsCluster(file, lastPassed)) {
           await removeClusters(run)
           mayHaveClusters = false
@@ -80,23 +82,27 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
           continue
         }
         queue.delete(file)
+        lastFileOf.set(run, file)
         mayHaveClusters = true
         lastPassed = (await runOne(file, run)) ? file : undefined
       }
     } finally {
+      lastFileOf.delete(run)
       if (mayHaveClusters && !keep) await removeClusters(run)
     }
   }
 
   async function runLane(): Promise<void> {
     const run = { ...soak, scratch: makeLaneFolder(), isLane: true }
-    await runAll(run, () => next([...queue].filter(({ isLight }) => isLight)))
+    const running = (): SoakFile[] =>
+      [...lastFileOf].flatMap(([other, file]) => (other === run ? [] : [file]))
+    await runAll(run, (lastPassed) => next(choicesOfLane([...queue], lastPassed, running())))
     rmSync(run.scratch, { recursive: true, force: true })
   }
 
   const nextAlone = (): SoakFile | undefined => {
     const file = next([...queue])
-    return usesLanes && file?.isLight ? undefined : file
+    return usesLanes && !file?.isSolo ? undefined : file
   }
 
   try {

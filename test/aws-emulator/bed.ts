@@ -50,8 +50,10 @@ export const storePlace = { bucket: 'state', prefix: 'team' }
 /** The operator's public address, for `--api-access`. */
 export const operatorRange = '192.0.2.0/24'
 const operatorAddress = '192.0.2.10'
+/** Another bed may run at the same time. */
+const ownLoopback = `127.${1 + ((process.pid >> 8) % 254)}.${process.pid % 256}`
 /** Where the operator finds load balancers. Nothing listens at the second address. */
-const fromOutside = { open: '127.84.0.1', internal: '127.84.0.2' }
+const fromOutside = { open: `${ownLoopback}.1`, internal: `${ownLoopback}.2` }
 
 /**
  * @param isBare a new account, whose machines download Kubernetes. That takes minutes and gigabytes. Otherwise machines

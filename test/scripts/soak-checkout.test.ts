@@ -20,7 +20,7 @@ import {
   removeWorktrees,
 } from '../../scripts/soak/checkout.ts'
 import { inputsOf } from '../../scripts/soak/inputs.ts'
-import { areas, lightFiles } from '../areas.ts'
+import { areas, soloFiles } from '../areas.ts'
 
 const one = 'test/soak/a/one.test.ts'
 const manual = 'test/soak/manual/guides.test.ts'
@@ -86,10 +86,10 @@ test('every area has files, and every soak file has one area', () => {
   ).toEqual(globSync('test/soak/**/*.test.ts', { cwd }).sort())
 })
 
-test('no file that runs side by side judges speed or failed requests', () => {
+test('a file that judges speed runs alone', () => {
   const cwd = join(import.meta.dirname, '../..')
-  const judges = /inTime|watchForOutage|failures: \[\]|failures\)\.to/
-  const paths = globSync(lightFiles, { cwd })
+  const judges = /inTime\(|toBeLessThan\([^)]* \* slack|longestGapMs\)\.toBeLessThan/
+  const paths = globSync('test/soak/**/*.test.ts', { cwd, exclude: soloFiles })
 
   expect(paths).not.toEqual([])
   expect(paths.filter((path) => judges.test(readFileSync(join(cwd, path), 'utf8')))).toEqual([])

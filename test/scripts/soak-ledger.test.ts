@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import {
   byStatus,
+  choicesOfLane,
   dueFiles,
   type Entry,
   expectedSeconds,
@@ -22,7 +23,7 @@ const filesNamed = (...paths: string[]): SoakFile[] =>
     area: path.charAt(0),
     position,
     inputHash: 'now',
-    isLight: false,
+    isSolo: false,
     sharesCluster: true,
     estimatedSeconds: 600,
   }))
@@ -202,4 +203,12 @@ describe('arguments', () => {
     '`%s` is refused',
     (line) => expect(() => parse(line)).toThrow(UsageError),
   )
+})
+
+test("a lane keeps to its cluster, and takes neither a solo file nor the heir of another lane's cluster", () => {
+  const [a1, b1, c1, c2, c3, d1, d2] = filesNamed('a1', 'b1', 'c1', 'c2', 'c3', 'd1', 'd2')
+
+  const choices = choicesOfLane([{ ...a1, isSolo: true }, b1, d2, c3, c2], c1, [d1])
+
+  expect([...new Set(pathsOf(choices))]).toEqual(['c2', 'c3', 'b1'])
 })
