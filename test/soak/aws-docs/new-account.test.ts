@@ -85,19 +85,6 @@ test('masters remove old backups, and stay within their bounds for calls and mem
   await expectIdleMasters(bed, cluster)
 })
 
-test('a terminated master returns with its volumes', async () => {
-  const before = ids(await cluster.volumes())
-
-  await cluster.whileWriting(async () => {
-    await cluster.terminate(cluster.masterIn(0).id)
-    await cluster.works()
-  })
-
-  const after = await cluster.volumes()
-  expect(ids(after)).toEqual(before)
-  expect(after.filter(({ attachedTo }) => attachedTo === cluster.masterIn(0).id)).toHaveLength(2)
-})
-
 test('`etcd restore` goes back to a backup', async () => {
   const path = '/api/v1/namespaces/default/configmaps'
   await ensure(cluster.client(), path, { metadata: { name: 'before' } })

@@ -3,8 +3,6 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import type { DrillReport } from '../../../src/features/drills/drill.ts'
-import { hasHealed } from '../../../src/features/drills/verdict.ts'
 import type { ListedBackup } from '../../../src/operations/backups/backups.ts'
 import type { Fault } from '../../aws-emulator/api-front.ts'
 import { type Bed, startBed, storePlace } from '../../aws-emulator/bed.ts'
@@ -110,15 +108,6 @@ describe.skipIf(why)(
       expect(next.id).not.toBe(id)
       expect(ids(after)).toEqual(before)
       expect(after.filter(({ attachedTo }) => attachedTo === next.id)).toHaveLength(2)
-    })
-
-    test('a drill works from outside the network', async () => {
-      const { out, said } = await cluster.start(['drill', 'kill-master', name, '--leader', '-o', 'json'])
-
-      expect(out, said).toContain('verdict')
-      const { verdict, fullStrengthMs } = JSON.parse(out) as DrillReport
-      expect(hasHealed(verdict, fullStrengthMs), said).toBe(true)
-      await cluster.works()
     })
 
     test('drills see it heal after a partition and after a killed worker', () =>

@@ -1,9 +1,8 @@
-import { dirname } from 'node:path'
 import { connect } from 'node:tls'
 import { beforeAll, expect, test } from 'vitest'
-import { call, ensure, get, remove, type Target, targetOf } from '../../e2e/support/client.ts'
+import { get, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
-import { askJson, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
+import { askJson, mustRun } from '../../e2e/support/holdfast.ts'
 import { inside, masterOf } from '../../e2e/support/machines.ts'
 import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
@@ -102,48 +101,3 @@ test('an operator can renew all certificates of the masters at once', async () =
   for (const expires of after) expect(before).not.toContain(expires)
   await mustBeWell()
 })
-
-test('the CAs are rotated, although the command is killed, and a client like a pod does not notice', async () => {
-  const admin = targetOf(clusterName)
-  const pod = await podLike(admin)
-  const writer = await startWriter(pod)
-  const words = ['certs', 'rotate-ca', clusterName, '--yes']
-
-  const first = startHoldfast(words, 600_000)
-  first.onLine((line) => {
-    if (line.includes('Renew the kubelet certificate on')) first.child.kill('SIGKILL')
-  })
-  expect((await first.done).code).toBe(null)
-  await mustRun(words, 600_000)
-
-  expect((await call(admin, 'GET', '/api/v1/nodes')).status).toBe(401)
-  await mustRun(['export', 'kubeconfig', clusterName])
-  await get(targetOf(clusterName), '/api/v1/nodes')
-  const writes = await writer.stop()
-  await remove(targetOf(clusterName), podRights)
-  nothingLost(writes, 100)
-  expect(writes.failed).toBeLessThanOrEqual(Math.ceil(writes.sent * 0.03))
-  await mustBeWell()
-})
-
-const podRights = '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/writer'
-
-/** Knows the present authority and has a token, like a pod. */
-async function podLike(admin: Target): Promise<Target> {
-  const accounts = '/api/v1/namespaces/default/serviceaccounts'
-  await ensure(admin, accounts, { apiVersion: 'v1', kind: 'ServiceAccount', metadata: { name: 'writer' } })
-  await ensure(admin, dirname(podRights), {
-    apiVersion: 'rbac.authorization.k8s.io/v1',
-    kind: 'ClusterRoleBinding',
-    metadata: { name: 'writer' },
-    roleRef: { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'cluster-admin' },
-    subjects: [{ kind: 'ServiceAccount', name: 'writer', namespace: 'default' }],
-  })
-  const { body } = await call(admin, 'POST', `${accounts}/writer/token`, {
-    apiVersion: 'authentication.k8s.io/v1',
-    kind: 'TokenRequest',
-    spec: { expirationSeconds: 7200 },
-  })
-  const { server, ca } = admin
-  return { server, ca, token: JSON.parse(body).status.token }
-}

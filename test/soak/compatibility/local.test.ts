@@ -93,30 +93,34 @@ describe.each(['dd27bbd', '8892570d', '64de1afc', 'c1305f74'] as const)(
       await expectSecret(target, 'first')
     })
 
-    test('an agent that finds a newer record waits and says why, while its master keeps working', async () => {
-      const store = await openStore(home().storeUrl)
-      const key = keys.seat(clusterName, 'c')
-      const { value } = defined(await store.get(key), key)
-      const master = await masterOf('a')
-      const agentPid = () => inside(master, 'systemctl show --property MainPID --value holdfast-agent')
-      await store.put(key, newerRecord)
+    // By now the agent is today's, whichever release created the cluster.
+    test.runIf(commit === 'c1305f74')(
+      'an agent that finds a newer record waits and says why, while its master keeps working',
+      async () => {
+        const store = await openStore(home().storeUrl)
+        const key = keys.seat(clusterName, 'c')
+        const { value } = defined(await store.get(key), key)
+        const master = await masterOf('a')
+        const agentPid = () => inside(master, 'systemctl show --property MainPID --value holdfast-agent')
+        await store.put(key, newerRecord)
 
-      await inside(master, 'systemctl restart holdfast-agent')
+        await inside(master, 'systemctl restart holdfast-agent')
 
-      const pid = await agentPid()
-      await eventually('it says why', 30_000, async () => {
-        expect((await readHeartbeat(store, clusterName, master.id))?.waiting.names).toContain(
-          'newer Holdfast release',
-        )
-      })
-      await throughout(5_000, async () => {
-        expect(await agentPid()).toBe(pid)
-        await expectSecret({ ...target, server: `https://${master.address}:${ports.apiserver}` }, 'first')
-      })
-      expect((await store.get(key))?.value).toBe(newerRecord)
-      await store.put(key, value)
-      await mustBeWell()
-    })
+        const pid = await agentPid()
+        await eventually('it says why', 30_000, async () => {
+          expect((await readHeartbeat(store, clusterName, master.id))?.waiting.names).toContain(
+            'newer Holdfast release',
+          )
+        })
+        await throughout(5_000, async () => {
+          expect(await agentPid()).toBe(pid)
+          await expectSecret({ ...target, server: `https://${master.address}:${ports.apiserver}` }, 'first')
+        })
+        expect((await store.get(key))?.value).toBe(newerRecord)
+        await store.put(key, value)
+        await mustBeWell()
+      },
+    )
 
     test('is backed up and restored', async () => {
       await writeSecret(target, 'second')

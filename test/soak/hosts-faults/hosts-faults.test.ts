@@ -2,10 +2,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
 import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
 import { apiserverPort, loadBalancer } from '../../aws-emulator/load-balancer.ts'
-import { sh } from '../../e2e/support/administrator.ts'
-import { call, type Target, targetIn } from '../../e2e/support/client.ts'
+import { kubectl, sh, withEtcdctl } from '../../e2e/support/administrator.ts'
+import { call, get, type Target, targetIn } from '../../e2e/support/client.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
 import { convertTo, hostBed } from '../../e2e/support/host-bed.ts'
+import { expectMasterVerdict } from '../../e2e/support/inspector.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { followAt } from '../../e2e/support/operator.ts'
 import { allowOnBridge, restartHost } from '../../e2e/support/ssh-hosts.ts'
@@ -27,13 +28,27 @@ async function members(): Promise<string> {
     .join('')
 }
 
+const inSystem = (...words: string[]) => kubectl(host('a'), '--namespace=kube-system', ...words)
+const dnsSpec = async () =>
+  (await get<{ spec: object }>(old, '/apis/apps/v1/namespaces/kube-system/deployments/coredns')).spec
+
+async function crowdCoreDns(): Promise<void> {
+  const workers = bed.hosts.slice(1).map(({ name }) => name)
+  await inSystem('cordon', ...workers)
+  await inSystem('set', 'env', 'deployment/coredns', 'EDITED=yes')
+  await inSystem('rollout', 'status', 'deployment/coredns')
+  await inSystem('uncordon', ...workers)
+}
+
 beforeAll(async () => {
   await allowOnBridge(bed.home, apiserverPort)
   old = targetIn(await kubeadmCluster(bed.hosts))
+  await crowdCoreDns()
   await run(bed.adoption())
 })
 
-test('a conversion is killed in each of its steps, and continues', async () => {
+test('a conversion is killed in each of its steps, continues, and spreads CoreDNS without editing it', async () => {
+  const before = await dnsSpec()
   const writer = await startWriter(old)
   const killedIn = new Set<string>()
 
@@ -54,6 +69,20 @@ test('a conversion is killed in each of its steps, and continues', async () => {
   expect(killedIn.size).toBeGreaterThanOrEqual(6)
   nothingLost(writes, 100)
   expect(await members()).toBe('abc')
+  expect(killedIn).toContain('Spread CoreDNS')
+  expect(await dnsSpec()).toEqual(before)
+  await expectMasterVerdict(old, 'yes')
+})
+
+test('the agents reveal a leftover etcd member to inspect', async () => {
+  const peer = `https://${address(99)}:2380`
+  const etcdctl = (script: string) => eventually(script, 60_000, () => withEtcdctl(host('a'), script))
+
+  await etcdctl(`etcdctl member add ghost --peer-urls=${peer}`)
+
+  await expectMasterVerdict(old, 'no').finally(() =>
+    etcdctl(`etcdctl member remove "$(etcdctl member list | grep -F ${peer} | cut -d, -f1)"`),
+  )
 })
 
 test("without its data, a master's etcd does not start, and rejoins on request", async () => {

@@ -155,7 +155,7 @@ test('that failover has put two masters into one zone, which is reported', async
 test('the master that returns becomes the spare, and keeps its old data', async () => {
   await restartHost(bed.home, spare)
 
-  await validated(new RegExp(`Self-healing is ready +yes +spare: ${spare.name}`))
+  expect((await farm.untilWhole()).spare).toBe(spare)
   await eventually('it stands by', 90_000, async () =>
     expect(await sh(spare, 'ls /etc/kubernetes/manifests; pgrep -x etcd || :')).toBe(''),
   )

@@ -6,7 +6,6 @@ import { eventually } from '../../e2e/support/wait.ts'
 /** Outages from files that people and their tools change. */
 const { withstand } = outageBed()
 const timeout = 900_000
-const beganAt = Math.floor(Date.now() / 1000)
 
 test(
   'flags that hide healthy programs kill none, a stopped kubelet is restarted once, and a deleted key is replaced',
@@ -32,8 +31,12 @@ test(
     ),
 )
 
-test('a missing image and an offline CA key: the certificates are renewed once it is back', { timeout }, () =>
-  withstand(['a scheduler image that does not exist', 'an offline CA key'], {
+test('a missing image and an offline CA key: the certificates are renewed once it is back', {
+  timeout,
+}, () => {
+  // The case before makes all masters renew at once.
+  const beganAt = Math.floor(Date.now() / 1000)
+  return withstand(['a scheduler image that does not exist', 'an offline CA key'], {
     lastsMs: 75_000,
     during: (said) => expect(said).toContain('pki/ca.key is missing'),
     async after({ masters }) {
@@ -44,8 +47,8 @@ test('a missing image and an offline CA key: the certificates are renewed once i
       const [first, second, third] = times.toSorted()
       expect(Math.min(second - first, third - second), 'seconds between two masters').toBeGreaterThan(10)
     },
-  }),
-)
+  })
+})
 
 test('certificates that are not valid yet', { timeout }, () =>
   withstand(['certificates that are not valid yet'], { lastsMs: 20_000 }),

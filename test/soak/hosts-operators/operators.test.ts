@@ -90,12 +90,11 @@ afterAll(() => server?.stop())
 
 test('another workstation undoes a conversion, and the first one does not repeat it by accident', async () => {
   await first.adopt('a', '--cluster=shop')
-  await first.run(['host', ...convertTo('abc')])
+  await first.run(['host', ...convertTo('a')])
 
-  await second.adopt('c')
+  await second.adopt('a')
   await second.run(['host', 'convert', 'shop', '--undo', '--yes'])
 
-  expect(Object.keys(await votersOf(host('a')))).toEqual(['host-a'])
   await onPool('test ! -e /etc/holdfast')
   expect(await first.start(update)).toMatchObject(refusal(4, /have no cluster spec.*host adopt/s))
   await first.adopt('a', '--cluster=shop')

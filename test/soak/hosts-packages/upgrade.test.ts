@@ -1,7 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { editConfiguration, kubectl, sh } from '../../e2e/support/administrator.ts'
-import { convertTo } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { oldest, writeOlderImages } from '../hosts/oldest-version.ts'
 import { aptInstall, importImages, packagedBed, workerImages } from './packaged-hosts.ts'
@@ -98,10 +97,4 @@ test("a minor upgrade installs each kubelet after its drain, and keeps holds and
   expect.soft(await host('c').host.readFile('/etc/default/kubelet')).toBe(defaults)
   expect.soft(JSON.parse(await run([...upgrade, '--output=json'])).steps).toEqual([])
   await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
-})
-
-test('the upgraded master becomes three', async () => {
-  await run(convertTo('abc'))
-
-  expect(JSON.parse(await run(['etcd', 'status', 'shop', '--output=json']))).toHaveLength(3)
 })

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
+import { reportAnnotation } from '../../../src/kube/api/node-report.ts'
 import { etcdClient } from '../../../src/kube/etcd/client.ts'
 import { openGateway } from '../../../src/kube/etcd/gateway.ts'
 import { atEachBoot, kubectl, sh } from '../../e2e/support/administrator.ts'
@@ -9,6 +10,7 @@ import {
   get,
   isReady,
   type KubeList,
+  nodes,
   type Pod,
   type Target,
   targetIn,
@@ -187,6 +189,7 @@ test('a backup of a full etcd 3.5 is restored, but not while a disk is too full'
 
 test('every host restarts, and the cluster runs on without Holdfast', async () => {
   await run(['release', 'shop'])
+  expect(JSON.stringify(await nodes(old))).not.toContain(reportAnnotation)
   await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))
 
   await expectReporting(old)

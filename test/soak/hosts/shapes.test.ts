@@ -111,42 +111,25 @@ test('closed ports and other files are refused, and nothing changes', async () =
   await sh(host('c'), 'rm -r /etc/policy')
 })
 
-test.each(['use-endpoint', 'replicating data to host-c'])(
-  'a conversion that was killed at %s is undone',
-  async (text) => {
-    const before = await state()
-    const expectNoOutage = await watchForOutage(old)
-    await bed.killAt(convert, text)
-
-    await run(undo)
-
-    await expectNoOutage()
-    expect(await state()).toEqual(before)
-    await expectReporting(old)
-  },
-)
-
-test("the endpoint is a node's name, and anonymous requests are off; afterwards it is undone", async () => {
+test("the endpoint is a node's name; the conversion is killed and undone", async () => {
   const before = await state()
   const expectNoOutage = await watchForOutage(old)
 
-  await run(convert)
+  await bed.killAt(convert, 'replicating data to host-c')
 
   expect(await onAll('getent hosts nfs host-a')).toEqual(
     bed.hosts.map(() => expect.stringContaining(host('a').address)),
   )
-  await sh(host('c'), 'pgrep -f -- "kube-[a]piserver.*audit-policy-file.*anonymous-auth=false"')
-  const taints = await kubectl(host('a'), 'get', 'nodes', '--output=jsonpath={.items[*].spec.taints[*].key}')
-  expect(taints.match(/control-plane/g)).toHaveLength(3)
 
   await run(undo)
 
   await expectNoOutage()
   expect(await state()).toEqual(before)
+  await expectReporting(old)
   expect(await start(undo)).toMatchObject({ code: 2 })
 })
 
-test('the endpoint is a name with another port, and the certificate has names that were added later', async () => {
+test('the endpoint is a name with another port, the certificate has later names, and anonymous requests are off', async () => {
   const lb = 'lb.example.com'
   await onAll(`echo '${host('a').address} ${lb}' >>/etc/hosts`)
   await editConfiguration(host('a'), (one) => ({ ...one, controlPlaneEndpoint: `${lb}:8443` }))
@@ -163,6 +146,9 @@ test('the endpoint is a name with another port, and the certificate has names th
   await run(convert)
 
   await expectNoOutage()
+  await sh(host('c'), 'pgrep -f -- "kube-[a]piserver.*audit-policy-file.*anonymous-auth=false"')
+  const taints = await kubectl(host('a'), 'get', 'nodes', '--output=jsonpath={.items[*].spec.taints[*].key}')
+  expect(taints.match(/control-plane/g)).toHaveLength(3)
   await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))
   await expectReporting(old)
   await run(['validate', 'cluster', 'shop', '--quick', '--wait=3m'])

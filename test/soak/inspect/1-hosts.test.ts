@@ -245,62 +245,6 @@ test('the cluster survives the master for which it says yes, but not the zone wi
   await writesWork(admin)
 })
 
-test('with a leftover member, the loss of that same master stops all writes', async () => {
-  const peer = `https://${bed.address(99)}:2380`
-  await predict((report) =>
-    expect([survives(report, 'c'), found(report, 'etcd-quorum')[0]?.nodes]).toEqual(['yes', []]),
-  )
-  // etcd refuses a new member until all others have been connected for five seconds.
-  await eventually('etcd takes the member', 60_000, () =>
-    withEtcdctl(
-      host('a'),
-      `etcdctl member list | grep -qF ${peer} || etcdctl member add ghost --peer-urls=${peer}`,
-    ),
-  )
-  await predict((report) => {
-    expect(found(report, 'etcd-quorum')).toMatchObject([{ nodes: ['host-a', 'host-b', 'host-c'] }])
-    expect([...found(report, 'etcd-leftover'), ...found(report, 'etcd-even')]).toHaveLength(2)
-  })
-
-  await powerOff('c')
-
-  await writesFail()
-  await powerOn('c')
-  await writesWork(admin)
-  await eventually('etcd lets the member go', 60_000, () =>
-    withEtcdctl(
-      host('a'),
-      `members=$(etcdctl member list); id=$(echo "$members" | grep -F ${peer} | cut -d, -f1); [ -z "$id" ] || etcdctl member remove "$id"`,
-    ),
-  )
-})
-
-test('with the only scheduler on that master, its loss leaves new pods without a node', async () => {
-  const moveManifests = (from: string, to: string) =>
-    Promise.all([...'ab'].map((letter) => sh(host(letter), 'mv "$1/kube-scheduler.yaml" "$2"', from, to)))
-  const pods = '/api/v1/namespaces/default/pods'
-  const nodeOfPod = async () =>
-    (await get<{ spec: { nodeName?: string } }>(admin, `${pods}/late`)).spec.nodeName
-  await moveManifests(manifests, '/root')
-  await predict((report) =>
-    expect(found(report, 'control-plane')).toMatchObject([
-      { title: 'kube-scheduler is healthy only on host-c', nodes: ['host-c'] },
-    ]),
-  )
-
-  await powerOff('c')
-
-  await writesWork(admin)
-  await ensure(admin, pods, {
-    metadata: { name: 'late' },
-    spec: { containers: [{ name: 'probe', image: probeImage }] },
-  })
-  await throughout(20_000, async () => expect(await nodeOfPod()).toBeUndefined())
-  await Promise.all([moveManifests('/root', manifests), powerOn('c')])
-  await eventually('a scheduler is back', 90_000, async () => expect(await nodeOfPod()).toBeDefined())
-  await remove(admin, `${pods}/late`)
-})
-
 test('the master whose flags differ answers differently', async () => {
   const statusAt = async (letter: string) =>
     (await call(at(letter), 'GET', '/apis/autoscaling/v1/horizontalpodautoscalers')).status

@@ -1,14 +1,17 @@
+import { dirname } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import type { Backup } from '../../../src/state/backups/backup.ts'
 import { certificatesIn } from '../../../src/state/pki/certificates.ts'
 import { keyIdIn } from '../../../src/state/pki/token-keys.ts'
-import { call, ensure, get, type Target, targetOf } from '../../e2e/support/client.ts'
+import { call, ensure, get, remove, type Target, targetOf } from '../../e2e/support/client.ts'
+import { nothingLost } from '../../e2e/support/expectations.ts'
 import { askJson, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { inside, inventory, machinesOf } from '../../e2e/support/machines.ts'
 import { clusterName } from '../../e2e/support/place.ts'
 import { worksAfterRestore } from '../../e2e/support/restored.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { eventually } from '../../e2e/support/wait.ts'
+import { startWriter } from '../../e2e/support/writer.ts'
 
 const limitMs = 700_000
 const timeout = 1_200_000
@@ -60,6 +63,28 @@ async function oldAuthoritiesAreRefused(): Promise<void> {
   }
 }
 
+const podRights = '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/writer'
+
+/** Knows the present authority and has a token, like a pod. */
+async function podLike(admin: Target): Promise<Target> {
+  const accounts = '/api/v1/namespaces/default/serviceaccounts'
+  await ensure(admin, accounts, { apiVersion: 'v1', kind: 'ServiceAccount', metadata: { name: 'writer' } })
+  await ensure(admin, dirname(podRights), {
+    apiVersion: 'rbac.authorization.k8s.io/v1',
+    kind: 'ClusterRoleBinding',
+    metadata: { name: 'writer' },
+    roleRef: { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'cluster-admin' },
+    subjects: [{ kind: 'ServiceAccount', name: 'writer', namespace: 'default' }],
+  })
+  const { body } = await call(admin, 'POST', `${accounts}/writer/token`, {
+    apiVersion: 'authentication.k8s.io/v1',
+    kind: 'TokenRequest',
+    spec: { expirationSeconds: 7200 },
+  })
+  const { server, ca } = admin
+  return { server, ca, token: JSON.parse(body).status.token }
+}
+
 beforeAll(async () => {
   await sharedCluster()
   former = admin()
@@ -85,7 +110,9 @@ test('the key for service accounts is replaced, although the command is killed',
   await mustBeWell()
 })
 
-test('after new authorities, no chain makes an old certificate valid', { timeout }, async () => {
+test('after new authorities, no chain makes an old certificate valid, and a client like a pod has not noticed', {
+  timeout,
+}, async () => {
   const words = ['certs', 'rotate-ca', clusterName, '--yes']
   const collect = async () => {
     for (const master of await machinesOf('master'))
@@ -95,13 +122,21 @@ test('after new authorities, no chain makes an old certificate valid', { timeout
         sent.add(pem)
   }
 
+  const writer = await startWriter(await podLike(former))
+
   await killAt(words, 'Reissue all certificates')
   await collect()
+  await killAt(words, 'Renew the kubelet certificate on')
   await mustRun(words, limitMs)
   await collect()
 
   await mustRun(['export', 'kubeconfig', clusterName])
   await oldAuthoritiesAreRefused()
+  const writes = await writer.stop()
+  await remove(admin(), podRights)
+  nothingLost(writes, 100)
+  expect(writes.failed).toBeLessThanOrEqual(Math.ceil(writes.sent * 0.03))
+  await mustBeWell()
 })
 
 test('a backup from before both restores, and brings neither back', { timeout }, async () => {

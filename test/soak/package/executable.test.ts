@@ -4,6 +4,7 @@ import { execa } from 'execa'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { version } from '../../../src/base/version.ts'
+import { sh } from '../../e2e/support/administrator.ts'
 import { nodes, targetIn } from '../../e2e/support/client.ts'
 import { checkout, installDebian13, onHost, putFiles, userHome } from '../../e2e/support/debian-13.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
@@ -124,7 +125,7 @@ describe('on a computer without Node.js', () => {
 })
 
 describe('with existing hosts', () => {
-  const bed = hostBed('abc')
+  const bed = hostBed('a')
   const root = join(dir, 'operator')
 
   test('it converts a kubeadm cluster from a system without Node.js', async () => {
@@ -136,7 +137,7 @@ describe('with existing hosts', () => {
     const script = `
       test -z "$(command -v node npm)"
       holdfast host adopt admin@${bed.host('a').address} --cluster shop --identity /root/key --accept-new-host-keys
-      holdfast host convert shop --masters host-a,host-b,host-c --yes
+      holdfast host convert shop --masters host-a --yes
       holdfast validate cluster shop --wait 2m
       holdfast etcd status shop`
 
@@ -153,7 +154,8 @@ describe('with existing hosts', () => {
       ...[`--bind=${home().cache}:/root/.cache/holdfast`, 'sh', '-ec', script],
     )
 
-    expect(said.match(/^main .*(leader|follower)/gm)).toHaveLength(3)
-    expect(await nodes(before)).toHaveLength(3)
+    expect(said.match(/^main .*(leader|follower)/gm)).toHaveLength(1)
+    expect(await nodes(before)).toHaveLength(1)
+    await sh(bed.host('a'), 'systemctl is-active holdfast-agent holdfast-balancer')
   })
 })

@@ -2,7 +2,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import type { Backup } from '../../../src/state/backups/backup.ts'
 import { call, ensure, get, type Target, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost, nothingStale, votersOf } from '../../e2e/support/expectations.ts'
-import { askJson, holdfast, startHoldfast } from '../../e2e/support/holdfast.ts'
+import { askJson, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { loseQuorum } from '../../e2e/support/lost-quorum.ts'
 import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
@@ -25,25 +25,26 @@ const steps = [
   /Wait for the cluster/,
 ]
 
-/** Kills the command when a step begins. */
-async function killAt(step: RegExp, words: readonly string[]): Promise<void> {
-  const running = startHoldfast(words, 280_000)
-  running.onLine((line) => {
-    if (step.test(line)) running.child.kill('SIGKILL')
-  })
-  expect((await running.done).code).toBeNull()
+/** Kills the command as each step begins, and then lets it finish. */
+async function killAtEachStep(words: readonly string[]): Promise<void> {
+  for (const step of steps) {
+    const running = startHoldfast(words, 280_000)
+    running.onLine((line) => {
+      if (step.test(line)) running.child.kill('SIGKILL')
+    })
+    expect(await running.done, running.said()).toMatchObject({ code: null, err: expect.stringMatching(step) })
+  }
+  await mustRun(words, 280_000)
 }
 
-describe.each(steps)('killed at the step %s, the same command completes', (step) => {
+describe('killed at each step, the same command completes', () => {
   test('a recovery, and no acknowledged write is lost', async () => {
     await mustBeWell()
     const kept = await loseQuorum(target)
     const words = ['recover', clusterName, '--yes']
 
-    await killAt(step, words)
-    const again = await holdfast(words, 280_000)
+    await killAtEachStep(words)
 
-    expect(again.code, again.err).toBe(0)
     await mustBeWell()
     nothingLost(await kept.stop(), 30)
     for (const etcd of ['main', 'events'] as const) await votersOf(etcd)
@@ -63,10 +64,8 @@ describe.each(steps)('killed at the step %s, the same command completes', (step)
     )
     const words = ['etcd', 'restore', id, '--name', clusterName, '--yes']
 
-    await killAt(step, words)
-    const again = await holdfast(words, 280_000)
+    await killAtEachStep(words)
 
-    expect(again.code, again.err).toBe(0)
     await mustBeWell()
     await get(target, `${configMaps}/before`)
     expect((await call(target, 'GET', `${configMaps}/after`)).status).toBe(404)

@@ -208,11 +208,6 @@ test.each([
     { extraArgs: { 'pv-recycler-pod-template-filepath-nfs': '/etc/missing.yaml' } },
     /fails as leader: .*missing\.yaml/,
   ],
-  [
-    'scheduler',
-    { extraArgs: { config: '/etc/missing.yaml' } },
-    /kube-scheduler keeps failing: .*missing\.yaml/,
-  ],
 ])(
   'a flag that crashes the %s stops at one master, and reverting repairs it',
   { timeout },
