@@ -1,4 +1,6 @@
 /** How long a whole pass of the soak would take on a fast host with two cores. Everything here is pure. */
+import { matchesGlob } from 'node:path'
+import { soloFiles } from '../../test/areas.ts'
 import type { Entry, Ledger } from './ledger.ts'
 
 export const passBudgetSeconds = 6 * 3600
@@ -8,18 +10,27 @@ const cores = 2
 /** Derived from `up`, which took 37 s of CPU time on the benchmark's EPYC, and 53 s on a host whose sample took 8.1 ms. */
 const fastSampleMs = 5.7
 
+/** How busy two files keep the cores of that EPYC. */
+const pairBusyShare = 0.85
+
 const countsApart = /^test\/soak\/(conformance|vm|hosts-vm)\//
 
-/** Only the share of the time in which the cores were busy gets shorter. Files that ran together split their time. */
-export function secondsOnFastHost(entry: Entry): number {
+/** Only the share of the time in which the cores were busy gets shorter. Files that run together split their time. */
+export function secondsOnFastHost(entry: Entry, isSolo: boolean): number {
   const { seconds, cpuSeconds, sampleMs = 0, lastPassSeconds = 0, sharedSeconds = 0 } = entry
   const busyShare = Math.min(1, cpuSeconds / cores / seconds)
   const ownSeconds = Math.max(seconds, lastPassSeconds) * (1 - sharedSeconds / 2 / seconds)
-  return ownSeconds * (1 - busyShare + busyShare / Math.max(1, sampleMs / fastSampleMs))
+  const busySeconds = (ownSeconds * busyShare) / Math.max(1, sampleMs / fastSampleMs)
+  const total = busySeconds + ownSeconds * (1 - busyShare)
+  if (isSolo || sharedSeconds > 0) return total
+  // It ran alone, but in a whole pass another file would use the time in which it waits.
+  return Math.min(total, Math.max(total / 2, busySeconds / pairBusyShare))
 }
+
+const isSolo = (path: string): boolean => soloFiles.some((pattern) => matchesGlob(path, pattern))
 
 export const passSeconds = (ledger: Ledger): number =>
   Object.entries(ledger).reduce(
-    (sum, [path, entry]) => sum + (countsApart.test(path) ? 0 : secondsOnFastHost(entry)),
+    (sum, [path, entry]) => sum + (countsApart.test(path) ? 0 : secondsOnFastHost(entry, isSolo(path))),
     0,
   )

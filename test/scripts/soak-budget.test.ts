@@ -21,12 +21,21 @@ test.each([
   ['a faster host', { sampleMs: 3, cpuSeconds: 520 }, 260],
   ['a failure that ended the file early', { sampleMs: slow, cpuSeconds: 520, lastPassSeconds: 520 }, 200],
 ])('260 seconds are converted for %s', (_, entry, seconds) => {
-  expect(secondsOnFastHost({ seconds: 260, ...entry })).toBeCloseTo(seconds)
+  expect(secondsOnFastHost({ seconds: 260, ...entry }, true)).toBeCloseTo(seconds)
 })
 
-test('only conformance and the virtual machines count apart', () => {
-  const areas = ['conformance', 'vm', 'hosts-vm', 'hosts', 'recovery']
+test.each([
+  ['only waits', { cpuSeconds: 0 }, 170],
+  ['keeps one core busy', { cpuSeconds: 340 }, 200],
+  ['keeps both cores busy', { cpuSeconds: 680 }, 340],
+  ['already ran next to another one', { cpuSeconds: 340, sharedSeconds: 340 }, 170],
+])('a file of 340 seconds that %s shares the host with another one', (_, entry, seconds) => {
+  expect(secondsOnFastHost({ seconds: 340, ...entry }, false)).toBeCloseTo(seconds)
+})
+
+test('conformance and the virtual machines count apart, and a file that judges speed counts in full', () => {
+  const areas = ['conformance', 'vm', 'hosts-vm', 'commands', 'recovery']
   const entries = areas.map((area) => [`test/soak/${area}/one.test.ts`, { seconds: 10, cpuSeconds: 0 }])
 
-  expect(passSeconds(Object.fromEntries(entries))).toBe(20)
+  expect(passSeconds(Object.fromEntries(entries))).toBe(10 + 5)
 })
