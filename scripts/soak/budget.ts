@@ -17,12 +17,12 @@ const countsApart = /^test\/soak\/(conformance|vm|hosts-vm)\//
 
 /** Only the share of the time in which the cores were busy gets shorter. Files that run together split their time. */
 export function secondsOnFastHost(entry: Entry, isSolo: boolean): number {
-  const { seconds, cpuSeconds, sampleMs = 0, lastPassSeconds = 0, sharedSeconds = 0 } = entry
+  const { seconds, cpuSeconds, sampleMs = 0, lastPassSeconds = 0, ownSeconds = seconds } = entry
   const busyShare = Math.min(1, cpuSeconds / cores / seconds)
-  const ownSeconds = Math.max(seconds, lastPassSeconds) * (1 - sharedSeconds / 2 / seconds)
-  const busySeconds = (ownSeconds * busyShare) / Math.max(1, sampleMs / fastSampleMs)
-  const total = busySeconds + ownSeconds * (1 - busyShare)
-  if (isSolo || sharedSeconds > 0) return total
+  const counted = Math.max(1, lastPassSeconds / seconds) * ownSeconds
+  const busySeconds = (counted * busyShare) / Math.max(1, sampleMs / fastSampleMs)
+  const total = busySeconds + counted * (1 - busyShare)
+  if (isSolo || ownSeconds < seconds) return total
   // It ran alone, but in a whole pass another file would use the time in which it waits.
   return Math.min(total, Math.max(total / 2, busySeconds / pairBusyShare))
 }

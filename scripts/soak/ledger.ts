@@ -14,8 +14,8 @@ export interface Entry {
   seed?: number
   /** Includes creating the cluster, if this file did. */
   seconds: number
-  /** The part of them in which another file ran too. */
-  sharedSeconds?: number
+  /** Its share of them, if other files ran too. */
+  ownSeconds?: number
   /** Of the whole host, because machines are not child processes of the test. */
   cpuSeconds: number
   /** The CPU time of the fixed work in `speed.ts`, while the file ran. */

@@ -7,8 +7,8 @@ import { inheritOwner } from '../../src/base/system/owner.ts'
 import { base } from '../../test/e2e/support/place.ts'
 import { headOf, inputsIn, readFreeze } from './checkout.ts'
 import { type Case, type Entry, type Outcome, outcomeOf, type SoakFile, seedOf } from './ledger.ts'
-import { watchOverlap } from './overlap.ts'
 import { runIn } from './processes.ts'
+import { watchShare } from './share.ts'
 import { sampleSpeed } from './speed.ts'
 
 export interface Run {
@@ -56,10 +56,11 @@ export async function runFile({ path, area }: SoakFile, run: Run): Promise<FileR
   ]
   const [startedMs, busyBefore, endSampling] = [performance.now(), busySeconds(), sampleSpeed()]
 
-  const endOverlap = watchOverlap()
+  const endShare = watchShare()
   const code = await runIn(root, vitest, { signal, log: outputOf(run), isQuiet: run.isLane, env: envOf(run) })
 
-  const [sampleMs, sharedSeconds] = [endSampling(), endOverlap()]
+  const [sampleMs, ownSeconds] = [endSampling(), endShare()]
+  const seconds = Math.ceil((performance.now() - startedMs) / 1000)
   if (run.isLane) console.log(readFileSync(outputOf(run), 'utf8'))
   if (code === null && signal.aborted) return undefined
   const files: { assertionResults: Case[] }[] = existsSync(report)
@@ -74,10 +75,10 @@ export async function runFile({ path, area }: SoakFile, run: Run): Promise<FileR
     freeze,
     ...inputs,
     seed: seedOf(cases),
-    seconds: Math.ceil((performance.now() - startedMs) / 1000),
+    seconds,
     cpuSeconds: Math.round(busySeconds() - busyBefore),
     sampleMs,
-    ...(sharedSeconds > 0 && { sharedSeconds }),
+    ...(run.isLane && { ownSeconds }),
   }
   const whyInvalid = Object.entries({
     'its inputs changed while it ran': inputsIn(root)(path).inputHash !== inputs.inputHash,

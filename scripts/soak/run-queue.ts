@@ -16,6 +16,7 @@ import {
 } from './ledger.ts'
 import { runIn } from './processes.ts'
 import { envOf, type FileResult, type Run, runFile, saveLogs } from './run-file.ts'
+import { measureLanes } from './speed.ts'
 
 interface Soak extends Run {
   /** The checkout that has the ledger. */
@@ -32,9 +33,6 @@ const preparation = [
   ['node', 'scripts/install-for-tests.ts'],
 ]
 
-/** A file keeps about one core busy. */
-const lanes = [1, 2]
-
 const failedBefore = ', but it has failed on this code before'
 
 const minutes = (seconds: number): string => `${(seconds / 60).toFixed(1)} min`
@@ -45,7 +43,8 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   const queue = new Set(files)
   const next = (among: readonly SoakFile[]): SoakFile | undefined =>
     soak.signal.aborted ? undefined : firstThatFits(among, ledger, soak.budgetSeconds - process.uptime())
-  const usesLanes = !soak.isSerial && !keep && files.filter(({ isSolo }) => !isSolo).length > 1
+  const lanes = soak.isSerial || keep ? 1 : measureLanes()
+  const usesLanes = lanes > 1 && files.filter(({ isSolo }) => !isSolo).length > 1
   const results: Record<string, Entry> = {}
   const summary: string[] = []
   const lastFileOf = new Map<Run, SoakFile>()
@@ -107,8 +106,9 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
 
   try {
     if (next(files)) await prepare(soak)
+    if (usesLanes) console.log(`Up to ${lanes} files run at a time.`)
     while (next([...queue]))
-      await (nextAlone() ? runAll(soak, nextAlone) : mapLimit(lanes, lanes.length, runLane))
+      await (nextAlone() ? runAll(soak, nextAlone) : mapLimit(Array.from({ length: lanes }), lanes, runLane))
     const left = [...queue].map((file) => expectedSeconds(file, ledger))
     if (left.length > 0) summary.push(leftOver(left, soak))
   } finally {

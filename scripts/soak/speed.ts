@@ -13,12 +13,25 @@ function sampleMs(): number {
   return (user + system) / 1000
 }
 
+const meanOf = (samples: readonly number[]): number =>
+  Number((samples.reduce((sum, ms) => sum + ms) / samples.length).toFixed(1))
+
+/** A single file still passes on a host on which the fixed work takes this long. */
+const slowestSampleMs = 13
+const mostLanes = 3
+
+/** How many files a host with two cores can run at once. */
+const lanesAt = (meanMs: number): number =>
+  Math.max(1, Math.min(mostLanes, Math.floor(slowestSampleMs / meanMs)))
+
+export const measureLanes = (): number => lanesAt(meanOf(Array.from({ length: 100 }, sampleMs)))
+
 /** @returns a function that stops the sampling, and returns the mean */
 export function sampleSpeed(): () => number {
   const samples = [sampleMs()]
   const timer = setInterval(() => samples.push(sampleMs()), everyMs).unref()
   return () => {
     clearInterval(timer)
-    return Number((samples.reduce((sum, ms) => sum + ms) / samples.length).toFixed(1))
+    return meanOf(samples)
   }
 }

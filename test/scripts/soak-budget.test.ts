@@ -16,7 +16,7 @@ test.each([
   ['a busy slow host', { sampleMs: slow, cpuSeconds: 520 }, 100],
   ['a slow host that waits half of the time', { sampleMs: slow, cpuSeconds: 260 }, 180],
   ['a slow host that only waits', { sampleMs: slow, cpuSeconds: 0 }, 260],
-  ['a file that ran next to another one', { sampleMs: slow, cpuSeconds: 520, sharedSeconds: 260 }, 50],
+  ['a file that ran next to another one', { sampleMs: slow, cpuSeconds: 520, ownSeconds: 130 }, 50],
   ['a host of unknown speed', { cpuSeconds: 520 }, 260],
   ['a faster host', { sampleMs: 3, cpuSeconds: 520 }, 260],
   ['a failure that ended the file early', { sampleMs: slow, cpuSeconds: 520, lastPassSeconds: 520 }, 200],
@@ -28,7 +28,7 @@ test.each([
   ['only waits', { cpuSeconds: 0 }, 170],
   ['keeps one core busy', { cpuSeconds: 340 }, 200],
   ['keeps both cores busy', { cpuSeconds: 680 }, 340],
-  ['already ran next to another one', { cpuSeconds: 340, sharedSeconds: 340 }, 170],
+  ['already ran next to another one', { cpuSeconds: 340, ownSeconds: 170 }, 170],
 ])('a file of 340 seconds that %s shares the host with another one', (_, entry, seconds) => {
   expect(secondsOnFastHost({ seconds: 340, ...entry }, false)).toBeCloseTo(seconds)
 })
