@@ -1,5 +1,5 @@
 import { readdirSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, matchesGlob } from 'node:path'
 
 /** A part of the soak. `inOrder` sorts its files. */
 interface Area {
@@ -38,10 +38,26 @@ export const areas: Record<string, string[]> = Object.fromEntries(
 )
 
 /** They judge speed, so no other file runs next to them. */
-export const soloFiles: string[] = [
+const soloFiles: string[] = [
   'test/soak/{changes,commands,conformance,fleet,fleet-hosts,hosts-faults,hosts-vm,vm}/*.test.ts',
+  'test/soak/backups/0-during-upgrade.test.ts',
   'test/soak/healing/0[45]-*.test.ts',
 ]
+
+/** They expect that no request fails. Next to two other files, apiservers starve and fail their health checks. */
+const pairedFiles: string[] = [
+  'test/soak/{fleet-changes,hosts-clients,hosts-reboot,keys,keys-hosts,settings-hosts}/*.test.ts',
+  'test/soak/compatibility/*-hosts.test.ts',
+  'test/soak/hosts/{oldest,shapes}.test.ts',
+  'test/soak/settings/settings.test.ts',
+]
+
+/** How many files may run at once while this one does. */
+export function mostLanesOf(path: string): number {
+  const isIn = (patterns: string[]): boolean => patterns.some((pattern) => matchesGlob(path, pattern))
+  if (isIn(soloFiles)) return 1
+  return isIn(pairedFiles) ? 2 : 3
+}
 
 export const minutesOf = (area: string): number => listed[area]?.minutes ?? 30
 

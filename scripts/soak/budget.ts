@@ -1,6 +1,5 @@
 /** How long a whole pass of the soak would take on a fast host with two cores. Everything here is pure. */
-import { matchesGlob } from 'node:path'
-import { soloFiles } from '../../test/areas.ts'
+import { mostLanesOf } from '../../test/areas.ts'
 import type { Entry, Ledger } from './ledger.ts'
 
 export const passBudgetSeconds = 6 * 3600
@@ -27,10 +26,9 @@ export function secondsOnFastHost(entry: Entry, isSolo: boolean): number {
   return Math.min(total, Math.max(total / 2, busySeconds / pairBusyShare))
 }
 
-const isSolo = (path: string): boolean => soloFiles.some((pattern) => matchesGlob(path, pattern))
-
 export const passSeconds = (ledger: Ledger): number =>
   Object.entries(ledger).reduce(
-    (sum, [path, entry]) => sum + (countsApart.test(path) ? 0 : secondsOnFastHost(entry, isSolo(path))),
+    (sum, [path, entry]) =>
+      sum + (countsApart.test(path) ? 0 : secondsOnFastHost(entry, mostLanesOf(path) === 1)),
     0,
   )

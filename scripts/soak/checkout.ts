@@ -71,11 +71,10 @@ const sharing = /\b(sharedCluster|healingBed|outageBed)\(/
 
 /** The files of all areas, in order, as that checkout defines them. */
 export async function soakFiles(root: string): Promise<SoakFile[]> {
-  const { areas, inOrder, minutesOf, soloFiles }: typeof import('../../test/areas.ts') = await import(
+  const { areas, inOrder, minutesOf, mostLanesOf }: typeof import('../../test/areas.ts') = await import(
     pathToFileURL(join(root, 'test/areas.ts')).href
   )
   const inputs = inputsIn(root)
-  const solo = new Set(globSync(soloFiles, { cwd: root }))
   return Object.entries(areas)
     .flatMap(([area, patterns]) => {
       const paths = globSync(patterns, { cwd: root }).sort(inOrder)
@@ -85,7 +84,7 @@ export async function soakFiles(root: string): Promise<SoakFile[]> {
     .map((file, position) => ({
       ...file,
       position,
-      isSolo: solo.has(file.path),
+      mostLanes: mostLanesOf(file.path),
       sharesCluster: sharing.test(readFileSync(join(root, file.path), 'utf8')),
     }))
 }

@@ -35,8 +35,8 @@ export interface SoakFile {
   /** Its position in the order of all areas and their files. */
   position: number
   inputHash: string
-  /** No other file may run next to it. */
-  isSolo: boolean
+  /** How many files may run at once while it does. */
+  mostLanes: number
   /** It uses the cluster that the files of its area share. */
   sharesCluster: boolean
   /** The expected duration until it has passed once. */
@@ -99,7 +99,7 @@ export function choicesOfLane(
   lastPassed: SoakFile | undefined,
   running: readonly SoakFile[],
 ): SoakFile[] {
-  const free = queue.filter((file) => !file.isSolo && !running.some((other) => inheritsCluster(file, other)))
+  const free = queue.filter((file) => !running.some((other) => inheritsCluster(file, other)))
   const heirs = free.filter((file) => inheritsCluster(file, lastPassed))
   return [...heirs.sort((a, b) => a.position - b.position), ...free]
 }

@@ -43,8 +43,8 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   const queue = new Set(files)
   const next = (among: readonly SoakFile[]): SoakFile | undefined =>
     soak.signal.aborted ? undefined : firstThatFits(among, ledger, soak.budgetSeconds - process.uptime())
-  const lanes = soak.isSerial || keep ? 1 : measureLanes()
-  const usesLanes = lanes > 1 && files.filter(({ isSolo }) => !isSolo).length > 1
+  const hostLanes = soak.isSerial || keep ? 1 : measureLanes()
+  const lanesOf = ({ mostLanes }: SoakFile): number => Math.min(hostLanes, mostLanes)
   const results: Record<string, Entry> = {}
   const summary: string[] = []
   const lastFileOf = new Map<Run, SoakFile>()
@@ -91,24 +91,25 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
     }
   }
 
-  async function runLane(): Promise<void> {
+  async function runLane(choices: () => SoakFile[]): Promise<void> {
     const run = { ...soak, scratch: makeLaneFolder(), isLane: true }
     const running = (): SoakFile[] =>
       [...lastFileOf].flatMap(([other, file]) => (other === run ? [] : [file]))
-    await runAll(run, (lastPassed) => next(choicesOfLane([...queue], lastPassed, running())))
+    await runAll(run, (lastPassed) => next(choicesOfLane(choices(), lastPassed, running())))
     rmSync(run.scratch, { recursive: true, force: true })
   }
 
-  const nextAlone = (): SoakFile | undefined => {
-    const file = next([...queue])
-    return usesLanes && !file?.isSolo ? undefined : file
+  /** Runs all files that allow this many lanes. */
+  async function runGroup(lanes: number): Promise<void> {
+    const choices = (): SoakFile[] => [...queue].filter((file) => lanesOf(file) === lanes)
+    if (lanes === 1 || choices().length === 1) return runAll(soak, () => next(choices()))
+    console.log(`\nUp to ${lanes} files run at a time.`)
+    await mapLimit(Array.from({ length: lanes }), lanes, () => runLane(choices))
   }
 
   try {
     if (next(files)) await prepare(soak)
-    if (usesLanes) console.log(`Up to ${lanes} files run at a time.`)
-    while (next([...queue]))
-      await (nextAlone() ? runAll(soak, nextAlone) : mapLimit(Array.from({ length: lanes }), lanes, runLane))
+    for (let file = next([...queue]); file; file = next([...queue])) await runGroup(lanesOf(file))
     const left = [...queue].map((file) => expectedSeconds(file, ledger))
     if (left.length > 0) summary.push(leftOver(left, soak))
   } finally {

@@ -18,13 +18,10 @@ const meanOf = (samples: readonly number[]): number =>
 
 /** A single file still passes on a host on which the fixed work takes this long. */
 const slowestSampleMs = 13
-const mostLanes = 3
 
-/** How many files a host with two cores can run at once. */
-const lanesAt = (meanMs: number): number =>
-  Math.max(1, Math.min(mostLanes, Math.floor(slowestSampleMs / meanMs)))
-
-export const measureLanes = (): number => lanesAt(meanOf(Array.from({ length: 100 }, sampleMs)))
+/** How many files this host can run at once. */
+export const measureLanes = (): number =>
+  Math.max(1, Math.floor(slowestSampleMs / meanOf(Array.from({ length: 100 }, sampleMs))))
 
 /** @returns a function that stops the sampling, and returns the mean */
 export function sampleSpeed(): () => number {

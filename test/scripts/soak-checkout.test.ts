@@ -20,7 +20,7 @@ import {
   removeWorktrees,
 } from '../../scripts/soak/checkout.ts'
 import { inputsOf } from '../../scripts/soak/inputs.ts'
-import { areas, soloFiles } from '../areas.ts'
+import { areas, mostLanesOf } from '../areas.ts'
 
 const one = 'test/soak/a/one.test.ts'
 const manual = 'test/soak/manual/guides.test.ts'
@@ -86,13 +86,17 @@ test('every area has files, and every soak file has one area', () => {
   ).toEqual(globSync('test/soak/**/*.test.ts', { cwd }).sort())
 })
 
-test('a file that judges speed runs alone', () => {
+test.each([
+  ['judges speed', 1, /inTime\(|toBeLessThan\([^)]* \* slack|longestGapMs\)\.toBeLessThan/],
+  ['counts failed requests', 2, /watchForOutage\(|testHostsOf\(|failures: \[\]|\.failed\)\.toBe(\(0|Less)/],
+])('a file that %s allows at most %i lanes', (_, lanes, sign) => {
   const cwd = join(import.meta.dirname, '../..')
-  const judges = /inTime\(|toBeLessThan\([^)]* \* slack|longestGapMs\)\.toBeLessThan/
-  const paths = globSync('test/soak/**/*.test.ts', { cwd, exclude: soloFiles })
+  const paths = globSync('test/soak/**/*.test.ts', { cwd })
 
-  expect(paths).not.toEqual([])
-  expect(paths.filter((path) => judges.test(readFileSync(join(cwd, path), 'utf8')))).toEqual([])
+  const found = paths.filter((path) => sign.test(readFileSync(join(cwd, path), 'utf8')))
+
+  expect(found).not.toEqual([])
+  expect(found.filter((path) => mostLanesOf(path) > lanes)).toEqual([])
 })
 
 test('a test depends on the product and its support files, but not on other tests or the ledger', () => {

@@ -23,7 +23,7 @@ const filesNamed = (...paths: string[]): SoakFile[] =>
     area: path.charAt(0),
     position,
     inputHash: 'now',
-    isSolo: false,
+    mostLanes: 3,
     sharesCluster: true,
     estimatedSeconds: 600,
   }))
@@ -205,10 +205,10 @@ describe('arguments', () => {
   )
 })
 
-test("a lane keeps to its cluster, and takes neither a solo file nor the heir of another lane's cluster", () => {
-  const [a1, b1, c1, c2, c3, d1, d2] = filesNamed('a1', 'b1', 'c1', 'c2', 'c3', 'd1', 'd2')
+test("a lane keeps to its cluster, and does not take the heir of another lane's cluster", () => {
+  const [b1, c1, c2, c3, d1, d2] = filesNamed('b1', 'c1', 'c2', 'c3', 'd1', 'd2')
 
-  const choices = choicesOfLane([{ ...a1, isSolo: true }, b1, d2, c3, c2], c1, [d1])
+  const choices = choicesOfLane([b1, d2, c3, c2], c1, [d1])
 
   expect([...new Set(pathsOf(choices))]).toEqual(['c2', 'c3', 'b1'])
 })

@@ -4,7 +4,7 @@ import { atEachBoot, kubectl, rejectingFirewall } from './administrator.ts'
 import { kubeadmCluster } from './kubeadm-cluster.ts'
 import type { TestHost } from './ssh-hosts.ts'
 
-export const encryptionFlag = {
+const encryptionFlag = {
   name: 'encryption-provider-config',
   value: '/etc/kubernetes/pki/encryption.json',
 }

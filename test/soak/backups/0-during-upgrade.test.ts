@@ -2,10 +2,12 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { kubernetes } from '../../../src/base/constants.ts'
 import type { Backup } from '../../../src/state/backups/backup.ts'
 import { call, ensure, nodes, targetOf } from '../../e2e/support/client.ts'
+import { inTime, nothingLost } from '../../e2e/support/expectations.ts'
 import { askJson, followHoldfast, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { machinesOf } from '../../e2e/support/machines.ts'
 import { mustBeWell } from '../../e2e/support/state.ts'
 import { eventually } from '../../e2e/support/wait.ts'
+import { startWriter } from '../../e2e/support/writer.ts'
 
 const name = 'upgrading'
 const [older, newer] = kubernetes.supportedVersions
@@ -52,7 +54,11 @@ test('an upgrade of three masters is killed after the first, a backup is restore
   expect(await statusOf('later')).toBe(404)
   // Any of the members may have been the source of this backup.
   await mustRun(/To undo it: \S+ (.*)/.exec(out)?.[1]?.split(' ') ?? [], limitMs)
+  const writer = await startWriter(targetOf(name))
   await mustRun(upgrade, limitMs)
+  const writes = await writer.stop()
+  nothingLost(writes, 100)
+  inTime(writes.longestGapMs, 1_500)
   expect(await statusOf('later')).toBe(200)
   await eventually('only new nodes', 60_000, async () =>
     expect((await nodes(targetOf(name))).map(({ status }) => status.nodeInfo.kubeletVersion)).toEqual(
