@@ -56,7 +56,10 @@ test('a master without etcd’s image adds no member until it is back', async ()
   const victim = await follower()
   const [other] = (await machinesOf('master')).filter(({ id }) => id !== victim.id)
   const images = (words: string) => inside(victim, `ctr --namespace k8s.io images ${words}`)
-  const image = (await images('list --quiet')).split('\n').find((name) => name.includes('/etcd:'))
+  // The image also has the tags that earlier releases used.
+  const [image] = /[\w./]+\/etcd:[\w.-]+/.exec(
+    await inside(victim, 'cat /etc/kubernetes/manifests/etcd-main*'),
+  )
   await images(`tag ${image} holdfast.dev/aside:1`)
   await images(`remove ${image}`)
 
