@@ -78,12 +78,12 @@ test("seeded mixes of the cluster's old and new pages never give a wrong claim",
     const results = [1, 2, 3, 4, 5, 6, 7, 8].map((seed) => {
       writeFileSync(join(folder, 'member/snap/db'), mixPages(old, next, seeded(seed), seed / 16))
       writeFileSync(join(folder, 'member/wal/0.wal'), isWhole ? log : withoutStart(log, 0.7))
-      const { isExact } = salvage(folder, join(folder, 'result.db'))
+      const { isExact, reasons } = salvage(folder, join(folder, 'result.db'))
       const found = contentOf(join(folder, 'result.db'))
       const wrong = [...new Set([...truth.keys(), ...found.keys()])].filter(
         (key) => truth.get(key) !== found.get(key),
       )
-      expect(isExact).toBe(isWhole)
+      expect(isExact, `mix ${seed}: ${reasons.join('; ')}`).toBe(isWhole)
       if (isExact) expect(wrong).toEqual([])
       return wrong.length
     })
