@@ -54,13 +54,12 @@ export async function runFile({ path, area }: SoakFile, run: Run): Promise<FileR
     ...(vitestOptions.some((word) => word.startsWith('--reporter')) ? [] : ['--reporter=default']),
     ...['--reporter=json', `--outputFile.json=${report}`, ...vitestOptions],
   ]
-  const [startedMs, busyBefore, endSampling] = [performance.now(), busySeconds(), sampleSpeed()]
+  const [busyBefore, endSampling] = [busySeconds(), sampleSpeed()]
 
   const endShare = watchShare()
   const code = await runIn(root, vitest, { signal, log: outputOf(run), isQuiet: run.isLane, env: envOf(run) })
 
-  const [sampleMs, ownSeconds] = [endSampling(), endShare()]
-  const seconds = Math.ceil((performance.now() - startedMs) / 1000)
+  const [sampleMs, { seconds, ownSeconds }] = [endSampling(), endShare()]
   if (run.isLane) console.log(readFileSync(outputOf(run), 'utf8'))
   if (code === null && signal.aborted) return undefined
   const files: { assertionResults: Case[] }[] = existsSync(report)

@@ -43,7 +43,7 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   const queue = new Set(files)
   const next = (among: readonly SoakFile[]): SoakFile | undefined =>
     soak.signal.aborted ? undefined : firstThatFits(among, ledger, soak.budgetSeconds - process.uptime())
-  const hostLanes = soak.isSerial || keep ? 1 : measureLanes()
+  let hostLanes = 1
   const lanesOf = ({ mostLanes }: SoakFile): number => Math.min(hostLanes, mostLanes)
   const results: Record<string, Entry> = {}
   const summary: string[] = []
@@ -109,6 +109,8 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
 
   try {
     if (next(files)) await prepare(soak)
+    // Only now are the machines of a killed soak gone, which would slow the sample.
+    if (files.length > 1 && !soak.isSerial && !keep) hostLanes = measureLanes()
     for (let file = next([...queue]); file; file = next([...queue])) await runGroup(lanesOf(file))
     const left = [...queue].map((file) => expectedSeconds(file, ledger))
     if (left.length > 0) summary.push(leftOver(left, soak))

@@ -3,17 +3,23 @@ let running = 0
 let lastChangeMs = 0
 let shareMs = 0
 
-/** @returns the share of a file that would have run all the time */
-function change(by: number): number {
-  const nowMs = performance.now()
-  if (running > 0) shareMs += (nowMs - lastChangeMs) / running
-  lastChangeMs = nowMs
+/** @returns the time, and the share of a file that would have run all the time */
+function change(by: number): { atMs: number; shareMs: number } {
+  const atMs = performance.now()
+  if (running > 0) shareMs += (atMs - lastChangeMs) / running
+  lastChangeMs = atMs
   running += by
-  return shareMs
+  return { atMs, shareMs }
 }
 
-/** Call it when a file starts, and its result when that file ends. The result returns the file's share in seconds. */
-export function watchShare(): () => number {
-  const beforeMs = change(1)
-  return () => Math.ceil((change(-1) - beforeMs) / 1000)
+/** Call it when a file starts, and its result when that file ends. `ownSeconds` is the file's share of `seconds`. */
+export function watchShare(): () => { seconds: number; ownSeconds: number } {
+  const start = change(1)
+  return () => {
+    const end = change(-1)
+    return {
+      seconds: Math.ceil((end.atMs - start.atMs) / 1000),
+      ownSeconds: Math.ceil((end.shareMs - start.shareMs) / 1000),
+    }
+  }
 }
