@@ -5,7 +5,7 @@ import { certificatesIn } from '../../../src/state/pki/certificates.ts'
 import { keyIdIn } from '../../../src/state/pki/token-keys.ts'
 import { call, ensure, get, remove, type Target, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
-import { askJson, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
+import { askJson, killAt, mustRun } from '../../e2e/support/holdfast.ts'
 import { inside, inventory, machinesOf } from '../../e2e/support/machines.ts'
 import { clusterName } from '../../e2e/support/place.ts'
 import { worksAfterRestore } from '../../e2e/support/restored.ts'
@@ -33,12 +33,6 @@ async function tokenInSecret(): Promise<string> {
 async function statusesOf(client: Omit<Target, 'server'>): Promise<number[]> {
   const servers = (await machinesOf('master')).map(({ address }) => `https://${address}:6443`)
   return Promise.all(servers.map(async (server) => (await call({ ...client, server }, 'GET', '/api')).status))
-}
-
-async function killAt(words: string[], line: string): Promise<void> {
-  const running = startHoldfast(words, limitMs)
-  running.onLine((said) => said.includes(line) && running.child.kill('SIGKILL'))
-  expect((await running.done).code, running.said()).toBe(null)
 }
 
 async function oldTokensAreRefused(): Promise<void> {
@@ -99,7 +93,7 @@ test('the key for service accounts is replaced, although the command is killed',
   const words = ['certs', 'rotate-service-account-key', clusterName, '--yes']
   expect(await statusesOf({ ca: former.ca, token: oldToken })).toEqual([200, 200, 200])
 
-  await killAt(words, 'Sign tokens with the new key')
+  await killAt(words, 'Sign tokens with the new key', limitMs)
   await mustRun(words, limitMs)
 
   await oldTokensAreRefused()
@@ -124,9 +118,9 @@ test('after new authorities, no chain makes an old certificate valid, and a clie
 
   const writer = await startWriter(await podLike(former))
 
-  await killAt(words, 'Reissue all certificates')
+  await killAt(words, 'Reissue all certificates', limitMs)
   await collect()
-  await killAt(words, 'Renew the kubelet certificate on')
+  await killAt(words, 'Renew the kubelet certificate on', limitMs)
   await mustRun(words, limitMs)
   await collect()
 

@@ -10,11 +10,10 @@ beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
 })
 
-test.each([
-  ['`npm pack`, installed globally', async () => installGlobally(join(folder, 'global'), await pack(folder))],
-  ['a git URL, installed in a project', async () => installInApp(join(folder, 'app'), await gitUrl(folder))],
-])('the demo runs from %s', { timeout: 900_000 }, async (source, install) => {
-  const command = await install()
+const timeout = 900_000
+
+/** @returns a way to run the installed command, and what the demo printed */
+async function expectDemo(command: string) {
   const holdfast = (words: string) =>
     runIn('/', [command, ...words.split(' ')], { HOLDFAST_HOME: homeFolder, KUBECONFIG: kubeconfigFile })
   onTestFinished(async () => {
@@ -30,11 +29,20 @@ test.each([
     expect(stdout, stderr).toMatch(new RegExp(`^${killed} .* 0 of [1-9]\\d+ +[\\d.]+ s$`, 'm'))
   expect(stdout.match(/^ {2}application .* lost: 0 of [1-9]\d+$/gm), stderr).toHaveLength(2)
   expect(stderr).not.toContain('recover ')
+  return { holdfast, stdout }
+}
 
-  if (source.includes('git URL')) return
+test('the demo runs from a git URL, installed in a project', { timeout }, async () => {
+  await expectDemo(await installInApp(join(folder, 'app'), await gitUrl(folder)))
+})
 
-  // A second run finds the cluster and the application there.
+test('the demo runs from `npm pack`, installed globally, and again on its cluster', { timeout }, async () => {
+  const { holdfast, stdout } = await expectDemo(
+    await installGlobally(join(folder, 'global'), await pack(folder)),
+  )
+
   const again = JSON.parse((await holdfast('demo --egress none -o json')).stdout)
+
   for (const { application } of [again.follower, again.leader]) {
     expect(stdout).toContain(application.url)
     expect(application.verdict).toMatchObject({ lost: [], unread: [], recovered: true })

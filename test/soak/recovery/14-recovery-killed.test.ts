@@ -2,7 +2,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import type { Backup } from '../../../src/state/backups/backup.ts'
 import { call, ensure, get, type Target, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost, nothingStale, votersOf } from '../../e2e/support/expectations.ts'
-import { askJson, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
+import { askJson, killAt, mustRun } from '../../e2e/support/holdfast.ts'
 import { loseQuorum } from '../../e2e/support/lost-quorum.ts'
 import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
@@ -17,23 +17,17 @@ beforeAll(async () => {
 
 /** Both commands have these steps, in this order. */
 const steps = [
-  /Find the surviving data/,
-  /Pause the masters/,
-  /Prepare etcd main/,
-  /Activate the new data/,
-  /Resume the agents/,
-  /Wait for the cluster/,
+  'Find the surviving data',
+  'Pause the masters',
+  'Prepare etcd main',
+  'Activate the new data',
+  'Resume the agents',
+  'Wait for the cluster',
 ]
 
 /** Kills the command as each step begins, and then lets it finish. */
 async function killAtEachStep(words: readonly string[]): Promise<void> {
-  for (const step of steps) {
-    const running = startHoldfast(words, 280_000)
-    running.onLine((line) => {
-      if (step.test(line)) running.child.kill('SIGKILL')
-    })
-    expect(await running.done, running.said()).toMatchObject({ code: null, err: expect.stringMatching(step) })
-  }
+  for (const step of steps) await killAt(words, step, 280_000)
   await mustRun(words, 280_000)
 }
 
