@@ -194,6 +194,28 @@ test.each(Object.keys(damages))('with the whole log, the result is exact after %
     })
 })
 
+test('with the whole log, the result is exact if a deleted key crosses into a blank page', async () => {
+  const source = join(folder, 'long-key')
+  const key = base64(`/registry/configmaps/a/${'x'.repeat(pageSize)}`)
+  await start(source)
+  await call('kv/put', { key, value: base64('{}') })
+  await call('kv/deleterange', { key })
+  await call('maintenance/hash', {})
+  await killChild(etcd)
+  const [database, log] = ['member/snap/db', logName].map((name) => readFileSync(join(source, name)))
+  const ids = Array.from({ length: database.length / pageSize }, (_, id) => id)
+  const crossedInto = ids.filter(
+    (id) => database.toString('latin1', id * pageSize, id * pageSize + 2) === 'xx',
+  )
+  expect(crossedInto.length).toBeGreaterThanOrEqual(2)
+
+  for (const id of crossedInto) {
+    place({ database: zeroPages(database, [id]), log: log.subarray(0, usedLength(log) + pageSize) })
+
+    expect(salvage(dataDir, result), `page ${id}`).toMatchObject({ reasons: [], counts: {} })
+  }
+})
+
 test.each([
   ['a blank root', 0],
   ['three blank pages', 0.05],

@@ -128,8 +128,6 @@ function addVersions(
     if (!element || !found || !key) continue
     const [revision, value, known] = [revisionOf(element.key), found.bytes(fields.value), keys.get(key)]
     if (known && (known.revision > revision || (known.revision === revision && !known.doubt))) continue
-    const offset = value.byteOffset - page.byteOffset
-    const spills = offset + value.length > pageSize
     const doubt = isGarbled(key, value) ? 'is lost' : isSound ? undefined : 'may be garbled'
     if (known?.revision === revision && doubt && (doubt === 'is lost' || known.doubt !== 'is lost')) continue
     // A delete has nothing but its key.
@@ -139,10 +137,10 @@ function addVersions(
       count: found.number(fields.version),
       lease: leaseOf(found.bigint(fields.lease)),
       file: isTombstone(element.key) ? undefined : file,
-      at: at + offset,
+      at: at + value.byteOffset - page.byteOffset,
       length: value.length,
       doubt: isTombstone(element.key) ? undefined : doubt,
-      spills: spills && !isTombstone(element.key),
+      spills: element.value.byteOffset - page.byteOffset + element.value.length > pageSize,
       isInTree: isInTree || known?.revision === revision,
     })
   }

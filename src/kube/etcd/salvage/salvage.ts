@@ -104,7 +104,7 @@ function beforeEmptyStart(log: Log, { keys }: Pages): Log | undefined {
 
 const lostEnd = 'The end of the log is damaged or missing, so the last writes may be lost'
 
-/** No page may have a write that the log lacks. A value that spills may be garbled, and proves nothing. */
+/** No page may have a write that the log lacks. A put or delete that spills may be garbled, and proves nothing. */
 function explains({ keys }: Store, pages: Pages): boolean {
   for (const [key, own] of pages.keys) {
     const last = keys.get(key)
