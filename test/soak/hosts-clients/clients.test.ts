@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
 import { addressIn } from '../../../src/control-plane/kubeadm/host/hosts-file.ts'
-import { editManifest, kubectl, sh, untilRunning } from '../../e2e/support/administrator.ts'
+import { editManifest, kubectl, sh, stateOf, untilRunning } from '../../e2e/support/administrator.ts'
 import { ensure, get, type Target, targetIn } from '../../e2e/support/client.ts'
 import { convertTo, hostBed, watchForOutage } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
@@ -14,7 +14,6 @@ const auditLog = '/var/log/kubernetes/audit.log'
 const system = '--namespace=kube-system'
 const image = 'registry.k8s.io/pause:3.10.2'
 let old: Target
-let routers: string[]
 
 const daemonSet = (name: string, container: object, volumes: object[] = []) =>
   ensure(old, '/apis/apps/v1/namespaces/kube-system/daemonsets', {
@@ -61,30 +60,38 @@ beforeAll(async () => {
     { name: 'config', configMap: { name: 'kube-proxy' } },
   ])
   await Promise.all([rolledOut('network'), rolledOut('router'), run(bed.adoption())])
-  routers = await podsOf('router')
 })
 
 const etcdFlags = (letter: string) => sh(host(letter), 'cat /proc/$(pgrep -x etcd)/cmdline')
 
-test('a single master gets the guard against founding etcd again', async () => {
+test('new masters write an audit log, the first cannot found etcd, and all of that is undone', async () => {
+  const [before, routers] = [await stateOf(host('a'), bed.hosts), await podsOf('router')]
+  const expectNoOutage = await watchForOutage(old)
+
+  const { code, said } = await start(convertTo('abc'))
+
+  expect(code, said).toBe(0)
+  await sh(host('c'), '[ -s "$1" ]', auditLog)
+  expect(await etcdFlags('a')).toContain('--initial-cluster-state=existing')
+  expect((await podsOf('router')).filter((uid) => routers.includes(uid))).toEqual([])
+
+  await run(['convert', 'shop', '--undo', '--yes'])
+
+  await expectNoOutage()
+  expect(await stateOf(host('a'), bed.hosts)).toEqual(before)
+  await sh(host('c'), '[ -s "$1" ]', auditLog)
+})
+
+test('a single master gets the guard too', async () => {
   await run(convertTo('a'))
 
   expect(await etcdFlags('a')).toContain('--initial-cluster-state=existing')
   await run(['validate', 'cluster', 'shop', '--quick'])
 })
 
-test('new masters write an audit log', async () => {
-  const expectNoOutage = await watchForOutage(old)
-
+test('if its data vanishes while kubelet runs, the first master founds nothing and joins again', async () => {
   await run(convertTo('abc'))
 
-  await expectNoOutage()
-  await sh(host('c'), '[ -s "$1" ]', auditLog)
-  expect(await etcdFlags('a')).toContain('--initial-cluster-state=existing')
-  expect((await podsOf('router')).filter((uid) => routers.includes(uid))).toEqual([])
-})
-
-test('if its data vanishes while kubelet runs, the first master founds nothing and joins again', async () => {
   await sh(host('a'), 'mv /var/lib/etcd /var/lib/not-mounted; kill -KILL $(pgrep -x etcd)')
 
   await eventually('etcd refuses to start', 90_000, () =>
@@ -127,10 +134,19 @@ test("pods that use the endpoint's name follow a retirement and a new load balan
   await run([...convertTo('b'), `--balancer=vip=${bed.address(100)}`])
 
   expect(await podsOf('network')).toEqual(pods)
-  await sh(host('c'), '[ -s "$1" ]', auditLog)
   for (const letter of 'ac') {
     const script = 'cat "$(dirname "$(grep -lsz "=$1" /proc/[0-9]*/environ | head -1)")/root/etc/hosts"'
     expect(addressIn(await sh(host(letter), script, endpoint), endpoint)).toBe(bed.address(100))
   }
   await get({ ...old, server: `https://${bed.address(100)}:6443`, servername: endpoint }, '/version')
+})
+
+test("a former master that is reset keeps only etcd's old data and backups", async () => {
+  await run(['host', 'reset', 'host-a', '--yes'])
+
+  const others = '! -path "*/etcd-2*" ! -path "*/etcd-backups/*"'
+  expect(
+    await sh(host('a'), `find /etc/kubernetes /var/lib/holdfast -type f ${others} 2>/dev/null || :`),
+  ).toBe('')
+  await sh(host('a'), 'ls -d /var/lib/holdfast/etcd-2*/member/wal')
 })
