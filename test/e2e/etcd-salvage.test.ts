@@ -212,7 +212,12 @@ test('with the whole log, the result is exact if a deleted key crosses into a bl
   for (const id of crossedInto) {
     place({ database: zeroPages(database, [id]), log: log.subarray(0, usedLength(log) + pageSize) })
 
-    expect(salvage(dataDir, result), `page ${id}`).toMatchObject({ reasons: [], counts: {} })
+    expect(salvage(dataDir, result), `page ${id}`).toEqual({
+      isExact: true,
+      reasons: [],
+      counts: {},
+      doubts: [],
+    })
   }
 })
 
