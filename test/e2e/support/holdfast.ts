@@ -81,13 +81,13 @@ export const followHoldfast = (words: readonly string[]): Running =>
 export const holdfast = (words: readonly string[], timeoutMs?: number): Promise<Ran> =>
   startHoldfast(words, timeoutMs).done
 
-/** Kills a command when it prints this text. Fails if it ends in any other way. */
+/** Kills a command when it prints this text. Fails if it ends in any other way, or a step has failed before. */
 export async function killAt(words: readonly string[], text: string, timeoutMs?: number): Promise<void> {
   const running = startHoldfast(words, timeoutMs)
   running.onLine((line) => line.includes(text) && running.child.kill('SIGKILL'))
   const { code, err } = await running.done
-  if (code !== null || !err.includes(text))
-    throw new Error(`holdfast ${words.join(' ')} was not killed at "${text}":\n${err}`)
+  if (code !== null || !err.includes(text) || /^✗ /m.test(err))
+    throw new Error(`holdfast ${words.join(' ')} did not run well until "${text}":\n${err}`)
 }
 
 /** Runs a command that must succeed. @returns its standard output. */

@@ -169,6 +169,16 @@ export const outages = {
     breaks: withoutQuorum,
   },
 
+  'read-only disks': {
+    cause: (site) =>
+      onEach(
+        majorityOf(site),
+        whileEtcdIsFrozen(coverWithCopy('/var/lib/etcd', 'mount -o remount,ro /root/copy')),
+      ),
+    remove: (site) => onEach(majorityOf(site), 'umount --lazy /var/lib/etcd'),
+    breaks: withoutQuorum,
+  },
+
   'a stopped kubelet': {
     cause: ({ masters }) => sh(masters[0], 'systemctl stop kubelet'),
     remove: ({ masters }) => sh(masters[0], 'systemctl start kubelet'),

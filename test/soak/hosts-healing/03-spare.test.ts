@@ -116,6 +116,18 @@ test('an update prepares that spare again', async () => {
   await validated(/Self-healing is ready +yes +spare: host-d/)
 })
 
+test('a spare that leaves loses the keys', async () => {
+  await run(['host', 'convert', 'farm', '--spares=none', '--yes'])
+
+  expect(await sh(spare, 'find /etc/kubernetes -name "*.key" -o -name holdfast-spare')).toBe('')
+  await validated(/Self-healing is ready +yes +no spare/)
+  expect(await plan()).toMatchObject({ steps: [] })
+
+  await run(['host', 'convert', 'farm', `--spares=${spare.name}`, '--yes'])
+
+  await validated(/Self-healing is ready +yes +spare: host-d/)
+})
+
 test('the spare replaces the failed leader with the declared settings, and no update undoes that', async () => {
   if (!(await leads(host('b')))) await hostFaults(bed).apply('b leads')
   const [dead, ...others] = await leaderFirst(masters)
@@ -136,12 +148,14 @@ test('the spare replaces the failed leader with the declared settings, and no up
   expect(writes.lost).toEqual([])
   const own = ['--server=https://127.0.0.1:6443', '--insecure-skip-tls-verify', `--token=${declaredToken}`]
   await sh(host('d'), 'kubectl "$@" get nodes', ...own)
+  const voters = await votersOf(others[0])
   await run(['replace', '-f', await bed.declare(farm.spec)])
   // A spare has the settings of a worker on record.
   expect(await plan()).toMatchObject({ steps: [{ action: 'configure-host', nodes: ['host-d'] }] })
   expect((await start(['update', 'cluster', 'farm', '--yes'])).said).toContain(
     `host-d has replaced ${dead.name}`,
   )
+  expect(await votersOf(others[0])).toEqual(voters)
   await untilMasters(through(others[0]), masters)
   expect(await plan()).toMatchObject({ steps: [] })
   console.log(await run(['get', 'machines', '--name=farm']), await run(['events', '--name=farm']))

@@ -36,6 +36,8 @@ test('a full etcd: healing reports that it is suspended', { timeout }, () =>
   withstand(['a full etcd'], { during: (said) => expect(said).toContain('etcd is full, so healing') }),
 )
 
+test('read-only disks', { timeout }, () => withstand(['read-only disks']))
+
 test('full disks', { timeout }, () => withstand(['full disks']))
 
 test('hosts that boot at different speeds', { timeout }, () =>

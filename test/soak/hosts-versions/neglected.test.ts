@@ -1,9 +1,14 @@
 import { beforeAll, expect, test } from 'vitest'
+import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
 import { kubectl, sh } from '../../e2e/support/administrator.ts'
+import { targetIn } from '../../e2e/support/client.ts'
 import { diagnoseAndFix } from '../../e2e/support/diagnosis.ts'
 import { convertTo } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
+import { untilMasters } from '../../e2e/support/pool.ts'
+import { startWriter } from '../../e2e/support/writer.ts'
 import { oldest } from '../hosts/oldest-version.ts'
+import { changeSpec } from '../hosts-endpoint/common.ts'
 import { importImages, packagedBed } from '../hosts-packages/packaged-hosts.ts'
 import { inV1beta3, prepareOldHost, writeOldImages } from './old-software.ts'
 
@@ -131,4 +136,18 @@ test('it is converted, and an application that needs three nodes keeps them', { 
   expect(said).toMatch(/host-b and host-c will not get the control plane taint.*default\/db/)
   await kubectl(host('a'), 'delete', 'pods', '--selector=app=db')
   await untilRunning('db')
+})
+
+test('a spare replaces its first master', { timeout }, async () => {
+  await changeSpec(bed, { repair: { after: '30s', boot: '30s' } })
+  await run(['host', 'convert', 'shop', '--spares=host-d', '--yes'])
+  await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
+  const admin = targetIn(await host('b').host.readFile('/etc/kubernetes/admin.conf'))
+  const target = { ...admin, server: `https://${host('b').address}:6443` }
+  const writer = await startWriter(target, 10_000)
+
+  await killMachine(bed.home, host('a').machine)
+  await untilMasters(target, [...'bcd'].map(host), 600_000)
+
+  expect((await writer.stop()).lost).toEqual([])
 })

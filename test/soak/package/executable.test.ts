@@ -156,6 +156,7 @@ describe('with existing hosts', () => {
 
     expect(said.match(/^main .*(leader|follower)/gm)).toHaveLength(1)
     expect(await nodes(before)).toHaveLength(1)
-    await sh(bed.host('a'), 'systemctl is-active holdfast-agent holdfast-balancer')
+    for (const unit of ['holdfast-agent', 'holdfast-balancer'])
+      await sh(bed.host('a'), `systemctl is-active ${unit}`)
   })
 })
