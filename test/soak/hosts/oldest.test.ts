@@ -193,5 +193,9 @@ test('every host restarts, and the cluster runs on without Holdfast', async () =
   await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))
 
   await expectReporting(old)
-  for (const one of bed.hosts) await sh(one, '[ ! -e /opt/holdfast ]; ! systemctl is-active holdfast-agent')
+  for (const one of bed.hosts) {
+    await sh(one, '! systemctl is-active holdfast-agent')
+    // The nodes still need their load balancers.
+    expect(await sh(one, 'ls -A /opt/holdfast')).toBe('balancer\n')
+  }
 })
