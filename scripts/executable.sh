@@ -31,7 +31,8 @@ END
 }
 
 # A cleaner of caches can remove any file, and a power cut can leave it empty. Without `find`, the count is always 0.
-count_files() { find "$1"/* -type f -size +0 2>/dev/null | wc -l; }
+# Node.js adds compiled code to `.cache`, which must not make up for a missing file.
+count_files() { find "$1"/* -name .cache -prune -o -type f -size +0 -print 2>/dev/null | wc -l; }
 is_unpacked() {
   [ -s "$parent/$release/holdfast" ] && [ -s "$parent/$release/.files" ] && read -r files <"$parent/$release/.files" &&
     [ "$(($(count_files "$parent/$release")))" -ge "$files" ]

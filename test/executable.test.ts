@@ -84,9 +84,11 @@ test('it follows no link in place of the release', async () => {
 test.each([
   ['removed', (file: string) => rmSync(file)],
   ['emptied', (file: string) => writeFileSync(file, '')],
-])('it unpacks again after any file was %s', async (_, damage) => {
+])('it unpacks again after any file was %s, although Node.js has added its cache', async (_, damage) => {
   const file = join(dir, 'releases/release/node_modules/any.js')
   await startWith('releases')
+  mkdirSync(join(dir, 'releases/release/node_modules/.cache'))
+  writeFileSync(join(dir, 'releases/release/node_modules/.cache/compiled'), 'code')
   damage(file)
 
   expect(await startWith('releases')).toMatchObject({ stdout: 'packed', stderr: '' })
