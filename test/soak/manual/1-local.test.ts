@@ -34,7 +34,7 @@ const forTestHost = (commands: string): string =>
     // On a busy host, a drill may miss its limits for time. Its output shows whether it healed.
     .replace(/holdfast drill (run|kill-master) .*/, '$& || [ $? = 1 ]')
     // 3 and 5 are verdicts, as for the single replica of metrics-server.
-    .replace(/^holdfast inspect( --exec .*)?$/m, '$& || [[ $? = [35] ]]')
+    .replace(/^holdfast inspect( --exec| --from .*)?$/m, '$& || [[ $? = [35] ]]')
 
 /** A line without what differs from run to run. */
 const shapeOf = (line: string): string =>
