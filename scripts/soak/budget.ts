@@ -21,9 +21,10 @@ export function secondsOnFastHost(entry: Entry, isSolo: boolean): number {
   const counted = Math.max(1, lastPassSeconds / seconds) * ownSeconds
   const busySeconds = (counted * busyShare) / Math.max(1, sampleMs / fastSampleMs)
   const total = busySeconds + counted * (1 - busyShare)
-  if (isSolo || ownSeconds < seconds) return total
-  // It ran alone, but in a whole pass another file would use the time in which it waits.
-  return Math.min(total, Math.max(total / 2, busySeconds / pairBusyShare))
+  if (isSolo) return total
+  // It may have run alone for a while, but in a whole pass another file would use the time in which it waits.
+  const halfOfDuration = (total * seconds) / ownSeconds / 2
+  return Math.min(total, Math.max(halfOfDuration, busySeconds / pairBusyShare))
 }
 
 export const passSeconds = (ledger: Ledger): number =>

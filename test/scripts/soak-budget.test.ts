@@ -29,6 +29,7 @@ test.each([
   ['keeps one core busy', { cpuSeconds: 340 }, 200],
   ['keeps both cores busy', { cpuSeconds: 680 }, 340],
   ['already ran next to another one', { cpuSeconds: 340, ownSeconds: 170 }, 170],
+  ['only waits, and lost its neighbor halfway', { cpuSeconds: 0, ownSeconds: 255 }, 170],
 ])('a file of 340 seconds that %s shares the host with another one', (_, entry, seconds) => {
   expect(secondsOnFastHost({ seconds: 340, ...entry }, false)).toBeCloseTo(seconds)
 })
