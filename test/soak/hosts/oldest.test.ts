@@ -68,7 +68,8 @@ async function startProbedPods(): Promise<void> {
     name: 'one',
     image: `registry.k8s.io/etcd:${oldest.etcdVersion}-0`,
     command: ['etcd', '--data-dir=/tmp/data'],
-    readinessProbe: { exec: { command: ['etcdctl', 'version'] }, timeoutSeconds: 10 },
+    // If one success were enough, a restart could take the pod out too briefly to be seen.
+    readinessProbe: { exec: { command: ['etcdctl', 'version'] }, timeoutSeconds: 10, successThreshold: 2 },
   }
   const spec = { tolerations: [{ operator: 'Exists' }], containers: [container] }
   await ensure(old, probed, {
