@@ -235,11 +235,12 @@ function verdictOn(situation: PoolSituation, host: PoolHost): Verdict {
 
 /**
  * Until a voter is removed, it can still come back and preserve quorum. So every voter that must be removed before etcd
- * accepts a learner needs its own tested replacement. A voter beyond the declared number needs none.
+ * accepts a learner needs its own tested replacement. A voter beyond the declared number needs none, and neither does a
+ * place that is already empty.
  */
 function whyNoReplacement(situation: PoolSituation): string | undefined {
   const unserved = situation.masters - servingIn(situation).length
-  const needed = isLenient(situation) ? Math.min(1, unserved) : unserved
+  const needed = Math.min(isLenient(situation) ? 1 : downIn(situation).length, unserved)
   const tested = replacementsIn(situation).length
   if (
     tested + downIn(situation).filter((host) => hasLostData(host) && !isLenient(situation)).length >=

@@ -171,8 +171,8 @@ export const mutants: Record<string, Mutant> = {
   ),
   'each removal has its own replacement': without(
     core('decide'),
-    'isLenient(situation) ? Math.min(1, unserved) : unserved',
-    'Math.min(1, unserved)',
+    'isLenient(situation) ? 1 : downIn(situation).length',
+    '1',
     'dies',
     /,e spares.*old-etcd/,
   ),
@@ -239,7 +239,7 @@ export const mutants: Record<string, Mutant> = {
     /x,y power.*[xy] dies/,
   ),
   'a master is powered on without quorum': without(
-    agent('../fencing/fencing-undo'),
+    'src/control-plane/kubeadm/agent/fencing/fencing-undo.ts',
     '!mayBeOff(entries[name])',
     'true',
     'dies is-cut-off',

@@ -24,6 +24,8 @@ interface Past {
   /** When its disk and its links last worked. An agent tests these at different moments. */
   writableMs: Map<Host, number>
   linkedMs: Map<Host, number>
+  /** When each last served, or had no data to serve. */
+  servedMs: Map<Host, number>
   /** When each last had the cluster's keys. */
   currentKeysMs: Map<Host, number>
   /** When an administrator's restore on each was last hidden from the agents. */
@@ -49,6 +51,7 @@ export function pastOf(world: World): Past {
       unusableMs: new Map(),
       writableMs: new Map(),
       linkedMs: new Map(),
+      servedMs: new Map(),
       currentKeysMs: new Map(),
       hiddenMs: new Map(),
       emptyMs: new Map(),
@@ -62,7 +65,8 @@ const servingIn = (world: World): Host[] =>
 
 /** Call it after each round. */
 export function watchHosts(world: World): void {
-  const { soundMs, writableMs, linkedMs, unusableMs, currentKeysMs, hiddenMs, emptyMs } = pastOf(world)
+  const { soundMs, writableMs, linkedMs, unusableMs, servedMs, currentKeysMs, hiddenMs, emptyMs } =
+    pastOf(world)
   const serving = servingIn(world)
   for (const host of world.pool) {
     // A host that an administrator has replaced becomes a spare like any other.
@@ -73,6 +77,8 @@ export function watchHosts(world: World): void {
     if (isPrepared && runs(world, host) && host.isMounted)
       soundMs.set(host, Math.min(writableMs.get(host), linkedMs.get(host)))
     if (!host.data && votes(world, host)) emptyMs.set(memberOn(world, host).id, world.nowMs)
+    if (serves(host) || host.panics || host.data?.id !== memberOn(world, host)?.id)
+      servedMs.set(host, world.nowMs)
     if (host.keys === world.keys) currentKeysMs.set(host, world.nowMs)
     const couldLead = (voter: Host): boolean =>
       voter !== host &&
@@ -145,7 +151,9 @@ const breaks = (world: World, rule: string, is: unknown): void => void (is && wo
 
 /** @param isLate the agent has stalled since it decided, so only etcd's own checks protect the cluster */
 export function checkRemoval(world: World, via: Host, id: string, isLate: boolean): void {
-  const { soundMs, unusableMs, hiddenMs, emptyMs } = Object.assign(pastOf(world), { hasVacated: true })
+  const { soundMs, unusableMs, servedMs, hiddenMs, emptyMs } = Object.assign(pastOf(world), {
+    hasVacated: true,
+  })
   const member = votersOf(world.acknowledged).find((one) => one.id === id)
   if (!member || via.data.cluster !== world.cluster) return
   const host = hostNamed(world, member.host)
@@ -165,10 +173,13 @@ export function checkRemoval(world: World, via: Host, id: string, isLate: boolea
     (one) => !votes(world, one) && one.manifests !== 'none' && runs(world, one),
   ).length
   const vacancies = world.layout.masters.length - votersOf(world.acknowledged).length + 1
+  // An older etcd takes no learner until all of these are gone, so the first removal decides for all of them.
+  const down = world.pool.filter((one) => votes(world, one) && !isRecent(servedMs.get(one))).length
+  const needed = world.layout.isOldEtcd ? Math.min(down, vacancies + down - 1) : vacancies
   breaks(
     world,
     'removes a master without a tested replacement',
-    !isUseless && (successors === 0 || successors + returning < vacancies),
+    !isUseless && (successors === 0 || successors + returning < needed),
   )
   breaks(world, 'removes a healthy master', !isRecent(unusableMs.get(host)))
   breaks(

@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
-import { normalize } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { type Mutant, mutants } from './mutants.ts'
 
@@ -11,7 +10,7 @@ export function takeAway(rule: string): Mutant {
   registerHooks({
     load(url, context, next) {
       const loaded = next(url, context)
-      if (!url.endsWith(`/${normalize(mutant.file)}`)) return loaded
+      if (!url.endsWith(`/${mutant.file}`)) return loaded
       return { ...loaded, source: readFileSync(fileURLToPath(url), 'utf8').replace(mutant.from, mutant.to) }
     },
   })
