@@ -43,8 +43,6 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   const queue = new Set(files)
   const next = (among: readonly SoakFile[]): SoakFile | undefined =>
     soak.signal.aborted ? undefined : firstThatFits(among, ledger, soak.budgetSeconds - process.uptime())
-  let hostLanes = 1
-  const lanesOf = ({ mostLanes }: SoakFile): number => Math.min(hostLanes, mostLanes)
   const results: Record<string, Entry> = {}
   const summary: string[] = []
   const lastFileOf = new Map<Run, SoakFile>()
@@ -99,8 +97,10 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
     rmSync(run.scratch, { recursive: true, force: true })
   }
 
-  /** Runs all files that allow this many lanes. */
-  async function runGroup(lanes: number): Promise<void> {
+  /** Runs all files that get as many lanes as `first`. */
+  async function runGroup(first: SoakFile, hostLanes: number): Promise<void> {
+    const lanesOf = ({ mostLanes }: SoakFile): number => Math.min(hostLanes, mostLanes)
+    const lanes = lanesOf(first)
     const choices = (): SoakFile[] => [...queue].filter((file) => lanesOf(file) === lanes)
     if (lanes === 1 || choices().length === 1) return runAll(soak, () => next(choices()))
     console.log(`\nUp to ${lanes} files run at a time.`)
@@ -110,8 +110,8 @@ export async function runQueue(files: readonly SoakFile[], soak: Soak): Promise<
   try {
     if (next(files)) await prepare(soak)
     // Only now are the machines of a killed soak gone, which would slow the sample.
-    if (files.length > 1 && !soak.isSerial && !keep) hostLanes = measureLanes()
-    for (let file = next([...queue]); file; file = next([...queue])) await runGroup(lanesOf(file))
+    const hostLanes = files.length > 1 && !soak.isSerial && !keep ? measureLanes() : 1
+    for (let file = next([...queue]); file; file = next([...queue])) await runGroup(file, hostLanes)
     const left = [...queue].map((file) => expectedSeconds(file, ledger))
     if (left.length > 0) summary.push(leftOver(left, soak))
   } finally {
