@@ -101,8 +101,10 @@ async function kubeconfigOfNorth(): Promise<string> {
 test('a hub and two members on hosts share an address, and a foreign cluster joins them', {
   timeout: 25 * minutes,
 }, async () => {
-  for (const name of ['hub', 'east', 'west']) await createCluster(name, bed.computer)
-  await createCluster('north', await bed.newFolder())
+  await Promise.all([
+    ...['hub', 'east', 'west'].map((name) => createCluster(name, bed.computer)),
+    createCluster('north', await bed.newFolder()),
+  ])
   const create = ['create', 'fleet', 'shop', '--hub=hub', '--members=east,west', '--yes']
   expect((await bed.start([...create, `--address=${hostOf('north').address}`])).said).toContain(
     'already used',
