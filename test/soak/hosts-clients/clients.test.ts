@@ -134,6 +134,7 @@ test("pods that use the endpoint's name follow a retirement and a new load balan
   await run([...convertTo('b'), `--balancer=vip=${bed.address(100)}`])
 
   expect(await podsOf('network')).toEqual(pods)
+  await sh(host('c'), '[ -s "$1" ]', auditLog)
   for (const letter of 'ac') {
     const script = 'cat "$(dirname "$(grep -lsz "=$1" /proc/[0-9]*/environ | head -1)")/root/etc/hosts"'
     expect(addressIn(await sh(host(letter), script, endpoint), endpoint)).toBe(bed.address(100))
