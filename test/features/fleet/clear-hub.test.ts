@@ -5,9 +5,10 @@ import { openMemoryStore } from '../../../src/state/store/memory.ts'
 
 test('a hub is cleared although an object vanishes meanwhile', async () => {
   const crd = {
+    metadata: { name: 'sets.x.io' },
     spec: { group: 'x.io', names: { plural: 'sets' }, versions: [{ name: 'v1', storage: true }] },
   }
-  const patched = []
+  const [patched, deleted] = [[], []]
   const api = {
     list: async (path) => ({ items: path.includes('customresourcedefinitions') ? [crd] : [] }),
     async tryGet(path) {
@@ -18,7 +19,7 @@ test('a hub is cleared although an object vanishes meanwhile', async () => {
       if (path.endsWith('gone')) throw kubeApiError(404, '', path)
       patched.push(path)
     },
-    delete: async () => {},
+    delete: async (path) => deleted.push(path),
   }
   const operation = { store: openMemoryStore(), stop: new AbortController().signal }
 
@@ -29,4 +30,5 @@ test('a hub is cleared although an object vanishes meanwhile', async () => {
   )
 
   expect(patched).toEqual(['/apis/x.io/v1/sets/one'])
+  expect(deleted).toContain('/apis/apiextensions.k8s.io/v1/customresourcedefinitions/sets.x.io')
 })

@@ -86,8 +86,11 @@ export async function clearHub(session: Session, fleet: Fleet, progress: Progres
     progress,
   )
   const ownCrds = `${crdsPath}?labelSelector=${encodeURIComponent(`${marks.fleet}=${fleet.name}`)}`
-  for (const crd of (await api.list<Crd>(ownCrds)).items) await dropFinalizers(api, crd)
-  await api.delete(ownCrds)
+  for (const crd of (await api.list<Crd>(ownCrds)).items) {
+    await dropFinalizers(api, crd)
+    // Deleting CRDs as a collection would leave their objects in etcd, and those return when the CRDs do.
+    await api.delete(`${crdsPath}/${crd.metadata.name}`)
+  }
   await forgetImages(session, fleet)
   for (const object of hubFoundation(fleet).toReversed()) await deleteObject(api, object)
   const left = async (): Promise<string | undefined> =>
@@ -98,6 +101,7 @@ export async function clearHub(session: Session, fleet: Fleet, progress: Progres
 }
 
 interface Crd {
+  metadata: { name: string }
   spec: { group: string; names: { plural: string }; versions: { name: string; storage: boolean }[] }
 }
 

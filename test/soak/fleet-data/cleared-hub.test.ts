@@ -1,0 +1,53 @@
+import { mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { applyObject } from '../../../src/features/fleet/apply-object.ts'
+import { marks } from '../../../src/features/fleet/engine-api.ts'
+import { clearHub } from '../../../src/features/fleet/operations/hub.ts'
+import { ensureClusterPki } from '../../../src/state/pki/cluster-pki.ts'
+import { openMemoryStore } from '../../../src/state/store/memory.ts'
+import { base } from '../../e2e/support/place.ts'
+import { eventually } from '../../e2e/support/wait.ts'
+import { startApi } from '../charts/support.ts'
+
+const operation = { store: openMemoryStore(), stop: new AbortController().signal }
+const sets = '/apis/example.com/v1/sets'
+const crd = {
+  apiVersion: 'apiextensions.k8s.io/v1',
+  kind: 'CustomResourceDefinition',
+  metadata: { name: 'sets.example.com', labels: { [marks.fleet]: 'shop' } },
+  spec: {
+    group: 'example.com',
+    scope: 'Cluster',
+    names: { kind: 'Set', plural: 'sets' },
+    versions: [{ name: 'v1', served: true, storage: true, schema: { openAPIV3Schema: { type: 'object' } } }],
+  },
+}
+let hub: Awaited<ReturnType<typeof startApi>>
+
+async function installAndList() {
+  await applyObject(hub.api, crd)
+  return (await eventually('the CRD is served', 60_000, () => hub.api.list(sets))).items
+}
+
+beforeAll(async () => {
+  const dir = join(base, 'cleared-hub')
+  mkdirSync(dir, { recursive: true })
+  hub = await startApi(dir, await ensureClusterPki(operation.store, 'hub'))
+})
+
+afterAll(() => hub?.stop())
+
+test("a cleared hub's objects do not return with their CRD", async () => {
+  await installAndList()
+  const metadata = { name: 'stale', finalizers: ['example.com/engine'] }
+  await hub.api.create(sets, { apiVersion: 'example.com/v1', kind: 'Set', metadata })
+
+  await clearHub(
+    { operation, reached: new Map([['hub', hub]]) },
+    { name: 'shop', hub: 'hub', members: [] },
+    () => {},
+  )
+
+  expect(await installAndList()).toEqual([])
+})
