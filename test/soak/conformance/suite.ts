@@ -32,7 +32,8 @@ interface SpecReport {
 export const sliceTimeoutMinutes = 60
 const progressEveryMs = 30_000
 
-const readReport = (file: string): SpecReport[] => JSON.parse(readFileSync(file, 'utf8'))[0].SpecReports ?? []
+const readReport = (file: string): SpecReport[] =>
+  JSON.parse(readFileSync(file, 'utf8'))[0]?.SpecReports ?? []
 
 const nameOf = (spec: SpecReport): string =>
   [...(spec.ContainerHierarchyTexts ?? []), spec.LeafNodeText].filter(Boolean).join(' ') || spec.LeafNodeType
