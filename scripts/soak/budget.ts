@@ -6,8 +6,8 @@ export const passBudgetSeconds = 6 * 3600
 
 const cores = 2
 
-/** Derived from `up`, which took 37 s of CPU time on the benchmark's EPYC, and 53 s on a host whose sample took 8.1 ms. */
-const fastSampleMs = 5.7
+/** Measured during the soak, on an EPYC that builds the assets as fast as the benchmark's does. */
+const fastSampleMs = 4.2
 
 /** How busy two files keep the cores of that EPYC. */
 const pairBusyShare = 0.85

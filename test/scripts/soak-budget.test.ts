@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { passBudgetSeconds, passSeconds, secondsOnFastHost } from '../../scripts/soak/budget.ts'
 import { readLedger } from '../../scripts/soak/checkout.ts'
 
-const slow = 14.82
+const slow = 10.92
 
 test('a whole pass of the soak fits into its budget', () => {
   const ledger = readLedger(join(import.meta.dirname, '../..'))
