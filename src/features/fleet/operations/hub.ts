@@ -86,11 +86,11 @@ export async function clearHub(session: Session, fleet: Fleet, progress: Progres
     progress,
   )
   const ownCrds = `${crdsPath}?labelSelector=${encodeURIComponent(`${marks.fleet}=${fleet.name}`)}`
-  for (const crd of (await api.list<Crd>(ownCrds)).items) {
-    await dropFinalizers(api, crd)
-    // Deleting CRDs as a collection would leave their objects in etcd, and those return when the CRDs do.
-    await api.delete(`${crdsPath}/${crd.metadata.name}`)
-  }
+  const { items: crds } = await api.list<Crd>(ownCrds)
+  // All of them first: after an interruption, an engine would undeploy a deleted object that still has its finalizer.
+  for (const crd of crds) await dropFinalizers(api, crd)
+  // Deleting CRDs as a collection would leave their objects in etcd, and those return when the CRDs do.
+  for (const { metadata } of crds) await api.delete(`${crdsPath}/${metadata.name}`)
   await forgetImages(session, fleet)
   for (const object of hubFoundation(fleet).toReversed()) await deleteObject(api, object)
   const left = async (): Promise<string | undefined> =>
