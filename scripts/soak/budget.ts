@@ -9,7 +9,7 @@ const cores = 2
 /** Measured during the soak, on an EPYC that builds the assets as fast as the benchmark's does. */
 const fastSampleMs = 4.2
 
-/** How busy two files keep the cores of that EPYC. */
+/** How busy two files keep the cores of the benchmark's EPYC. */
 const pairBusyShare = 0.85
 
 const countsApart = /^test\/soak\/(conformance|vm|hosts-vm)\//
