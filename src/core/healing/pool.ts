@@ -119,9 +119,15 @@ export function operatorsWorkIn({ hosts }: Pool): string | undefined {
   return host && `${host.report?.pause} on ${host.name}`
 }
 
-/** An anomaly that needs an operator. */
+const doubtOf = (hosts: readonly PoolHost[]): string | undefined =>
+  hosts.flatMap((host) => currentReport(host)?.doubt ?? [])[0]
+
+/** An anomaly of a member that needs an operator. */
 export const anomalyIn = ({ hosts, stranger }: Pool): string | undefined =>
-  stranger ?? hosts.flatMap((host) => currentReport(host)?.doubt ?? [])[0]
+  stranger ?? doubtOf(hosts.filter(({ member }) => member))
+
+/** An anomaly on a host without a member, such as a master that was removed during an administrator's restore. */
+export const spareAnomalyIn = (pool: Pool): string | undefined => doubtOf(sparesIn(pool))
 
 /** Why healing takes no step at all. */
 export const whyPaused = (pool: Pool): string | undefined => operatorsWorkIn(pool) ?? anomalyIn(pool)
@@ -150,5 +156,5 @@ export function manualChangeIn(pool: Pool): string | undefined {
 export function whyHeld(pool: Pool): string | undefined {
   const alone = votersIn(pool).length < 2 ? 'etcd has only one voter' : undefined
   const full = pool.isFull ? 'etcd is full' : undefined
-  return mixedVersionsIn(pool) ?? pool.rival ?? manualChangeIn(pool) ?? alone ?? full
+  return mixedVersionsIn(pool) ?? pool.rival ?? spareAnomalyIn(pool) ?? manualChangeIn(pool) ?? alone ?? full
 }

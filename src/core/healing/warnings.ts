@@ -9,6 +9,7 @@ import {
   type Pool,
   type PoolHost,
   servingIn,
+  spareAnomalyIn,
   sparesIn,
   votersIn,
 } from './pool.ts'
@@ -30,9 +31,11 @@ export function warningsAbout(
   })
   // The remaining conditions are all normal while an operator's change is in progress.
   if (operatorsWorkIn(situation)) return ofSpares
-  const [doubt, versions] = [anomalyIn(situation), mixedVersionsIn(situation)]
+  const [doubt, spareDoubt] = [anomalyIn(situation), spareAnomalyIn(situation)]
+  const versions = mixedVersionsIn(situation)
   const ofCluster = [
     doubt && `healing is paused: ${doubt}`,
+    spareDoubt && `healing is on hold: ${spareDoubt}`,
     versions && `${versions}, so healing is on hold. Finish the upgrade`,
     rival && `${rival}, so healing is on hold. Stop the etcd that does not belong there`,
     voters > masters &&

@@ -175,7 +175,8 @@ export function checkRemoval(world: World, via: Host, id: string, isLate: boolea
   const vacancies = world.layout.masters.length - votersOf(world.acknowledged).length + 1
   // An older etcd takes no learner until all of these are gone, so the first removal decides for all of them.
   const down = world.pool.filter((one) => votes(world, one) && !isRecent(servedMs.get(one))).length
-  const needed = world.layout.isOldEtcd ? Math.min(down, vacancies + down - 1) : vacancies
+  const unserved = world.layout.masters.length - (votersOf(world.acknowledged).length - down)
+  const needed = world.layout.isOldEtcd ? Math.min(down, unserved) : vacancies
   breaks(
     world,
     'removes a master without a tested replacement',

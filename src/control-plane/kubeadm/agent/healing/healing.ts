@@ -95,7 +95,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
       unfit: facts.unfit ?? foreign ?? unfit ?? (isBehind && isStandingBy ? behind : undefined),
       reaches,
       ...tested,
-      ...(member && otherData && !isStandingBy && aboutOtherData(self, otherData)),
+      ...(otherData && !isStandingBy && aboutOtherData(self, otherData)),
     }
     const own: OwnState = {
       name: self,
@@ -175,7 +175,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
   }
 }
 
-/** The report of a member whose data is not its own. An administrator may be restoring the masters one at a time. */
+/** The report of a host whose data is not its own. An administrator may be restoring the masters one at a time. */
 const aboutOtherData = (self: string, etcd: OwnState['etcd']): Partial<HostReport> =>
   etcd === 'outdated'
     ? { lostData: 'its data directory belongs to a previous member' }
