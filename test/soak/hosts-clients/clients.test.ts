@@ -37,6 +37,7 @@ const rolledOut = (name: string) => kubectl(host('a'), 'rollout', 'status', syst
 
 const podsOf = async (name: string): Promise<string[]> =>
   (await get(old, `/api/v1/namespaces/kube-system/pods?labelSelector=app%3D${name}`)).items
+    .filter(({ metadata }) => !metadata.deletionTimestamp)
     .map(({ metadata }) => metadata.uid)
     .sort()
 
