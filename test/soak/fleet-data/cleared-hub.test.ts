@@ -11,6 +11,7 @@ import { eventually } from '../../e2e/support/wait.ts'
 import { startApi } from '../charts/support.ts'
 
 const operation = { store: openMemoryStore(), stop: new AbortController().signal }
+const crds = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 const sets = '/apis/example.com/v1/sets'
 const crd = {
   apiVersion: 'apiextensions.k8s.io/v1',
@@ -30,6 +31,13 @@ async function installAndList() {
   return (await eventually('the CRD is served', 60_000, () => hub.api.list(sets))).items
 }
 
+const clear = () =>
+  clearHub(
+    { operation, reached: new Map([['hub', hub]]) },
+    { name: 'shop', hub: 'hub', members: [] },
+    () => {},
+  )
+
 beforeAll(async () => {
   const dir = join(base, 'cleared-hub')
   mkdirSync(dir, { recursive: true })
@@ -43,11 +51,20 @@ test("a cleared hub's objects do not return with their CRD", async () => {
   const metadata = { name: 'stale', finalizers: ['example.com/engine'] }
   await hub.api.create(sets, { apiVersion: 'example.com/v1', kind: 'Set', metadata })
 
-  await clearHub(
-    { operation, reached: new Map([['hub', hub]]) },
-    { name: 'shop', hub: 'hub', members: [] },
-    () => {},
+  await clear()
+
+  expect(await installAndList()).toEqual([])
+})
+
+test('the objects that release 0.2.0 left in a hub are gone once it is cleared again', async () => {
+  await hub.api.create(sets, { apiVersion: 'example.com/v1', kind: 'Set', metadata: { name: 'old' } })
+  await hub.api.delete(`${crds}?labelSelector=${encodeURIComponent(`${marks.fleet}=shop`)}`)
+  await eventually('the CRD is gone', 60_000, async () =>
+    expect(await hub.api.tryGet(`${crds}/sets.example.com`)).toBeUndefined(),
   )
+  expect(await installAndList()).toHaveLength(1)
+
+  await clear()
 
   expect(await installAndList()).toEqual([])
 })
