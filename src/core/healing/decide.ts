@@ -10,6 +10,7 @@ import {
   manualChangeIn,
   type Pool,
   type PoolHost,
+  rivalIn,
   servingIn,
   sparesIn,
   votersIn,
@@ -99,7 +100,7 @@ function waitForAdministrator(situation: PoolSituation, change: string): Healing
   const notes = downIn(situation).flatMap((host) => noteOf(situation, host, { leave: change }))
   const text = `${change}, so it is on hold. Finish your change, or run \`holdfast update cluster --yes\``
   // Never grow a single voter: two voters both have to be up, so they would fail twice as often.
-  if (votersIn(situation).length === 1 || situation.rival)
+  if (votersIn(situation).length === 1 || rivalIn(situation))
     return { notes: [...notes, { host: self, text, needsOperator: true }] }
   const inMs = Math.max(manualChangeMs, afterMs) - foreignChange.countedMs
   if (inMs <= 0) return { record: { ...record, swap: [] }, notes }

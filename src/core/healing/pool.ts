@@ -129,6 +129,9 @@ export const anomalyIn = ({ hosts, stranger }: Pool): string | undefined =>
 /** An anomaly on a host without a member, such as a master that was removed during an administrator's restore. */
 export const spareAnomalyIn = (pool: Pool): string | undefined => doubtOf(sparesIn(pool))
 
+/** Describes an etcd that competes with the cluster, or will once it has quorum. */
+export const rivalIn = (pool: Pool): string | undefined => pool.rival ?? spareAnomalyIn(pool)
+
 /** Why healing takes no step at all. */
 export const whyPaused = (pool: Pool): string | undefined => operatorsWorkIn(pool) ?? anomalyIn(pool)
 
@@ -156,5 +159,5 @@ export function manualChangeIn(pool: Pool): string | undefined {
 export function whyHeld(pool: Pool): string | undefined {
   const alone = votersIn(pool).length < 2 ? 'etcd has only one voter' : undefined
   const full = pool.isFull ? 'etcd is full' : undefined
-  return mixedVersionsIn(pool) ?? pool.rival ?? spareAnomalyIn(pool) ?? manualChangeIn(pool) ?? alone ?? full
+  return mixedVersionsIn(pool) ?? rivalIn(pool) ?? manualChangeIn(pool) ?? alone ?? full
 }

@@ -8,6 +8,7 @@ import {
   needsReplacement,
   type Pool,
   type PoolHost,
+  rivalIn,
   servingIn,
   whyHeld,
   whyPaused,
@@ -82,7 +83,7 @@ export function advancePool(
     const maxMs = votes ? Math.max(0, afterMs - graceMs) : Number.POSITIVE_INFINITY
     return { ...clock, countedMs: Math.min(clock.countedMs, last?.countedMs ?? 0, maxMs) }
   }
-  const isChanged = !isPaused && !pool.rival && manualChangeIn(pool) !== undefined
+  const isChanged = !isPaused && !rivalIn(pool) && manualChangeIn(pool) !== undefined
   const members = isChanged ? pool.hosts.map(({ member }) => member?.id).join() : ''
   const better = betterLeaderIn(pool, self)?.name ?? ''
   return {

@@ -1,7 +1,9 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { decideHealing } from '../../../src/core/healing/decide.ts'
 import { decideOwn } from '../../../src/core/healing/own.ts'
 import { emptyRecord, type PoolMember } from '../../../src/core/healing/pool.ts'
+import { advancePool, type PoolWatch } from '../../../src/core/healing/watch.ts'
 import { storiesIn } from '../../control-plane/kubeadm/healing/story.ts'
 
 const casesIn = (file: string) => storiesIn(join(import.meta.dirname, 'testdata', file))
@@ -40,4 +42,24 @@ describe("a host's own step", () => {
   test.each(casesIn('own.txt'))('$title', ({ lines }) => {
     expect(lines.map(ownStep)).toEqual(lines)
   })
+})
+
+test.each([
+  ['takes over a place that an administrator emptied over an hour ago', undefined, []],
+  ['does not while the former master has --force-new-cluster', 'it has the flag', undefined],
+])('healing %s', (_, doubt, swap) => {
+  const report = { isStandingBy: false, reaches: ['a', 'b'], isListening: false }
+  const voters = [...'ab'].map((name) => ({
+    name,
+    member: { id: name, state: 'voter', serves: true },
+    report,
+  }))
+  const hosts = [...voters, { name: 'c', report: { ...report, doubt } }]
+  const pool = { masters: 3, record: emptyRecord, hosts: hosts.map((one) => ({ ...one, isReporting: true })) }
+  const leader = { self: 'a', afterMs: 300_000, etcdVersion: '3.6.11', isBooting: false, isDrilled: false }
+  let watch: PoolWatch
+  for (let count = 0; count < 2_000; count++)
+    watch = advancePool(watch, pool, { ...leader, elapsedMs: 2_000 })
+
+  expect(decideHealing({ ...pool, ...watch, ...leader }).record?.swap).toEqual(swap)
 })

@@ -103,7 +103,7 @@ export const mutants: Record<string, Mutant> = {
       { begin: 'd lacks an image', end: 'd has-everything', atMs: 0, forMs: 70_000 },
     ],
   },
-  'a rival holds healing': without(core('pool'), ' ?? pool.rival', '', 'dies restores', /restores/),
+  'a rival holds healing': without(core('pool'), ' ?? rivalIn(pool)', '', 'dies restores', /restores/),
   "a spare's own manifests are left alone": without(
     core('own'),
     ' || own.wasSpare',

@@ -90,12 +90,13 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     })
     const foreign = isStandingBy && pool.ownEtcd !== 'silent' ? 'it runs an unmanaged etcd' : undefined
     const reaches = probes.flatMap(({ name, members }) => (members ? name : []))
+    const isOrWasMaster = member !== undefined || (hasManifests && !isSpare)
     const report = {
       ...facts,
       unfit: facts.unfit ?? foreign ?? unfit ?? (isBehind && isStandingBy ? behind : undefined),
       reaches,
       ...tested,
-      ...(otherData && !isStandingBy && aboutOtherData(self, otherData)),
+      ...(isOrWasMaster && otherData && !isStandingBy && aboutOtherData(self, otherData)),
     }
     const own: OwnState = {
       name: self,
@@ -175,7 +176,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
   }
 }
 
-/** The report of a host whose data is not its own. An administrator may be restoring the masters one at a time. */
+/** The report of a master whose data is not its own. An administrator may be restoring the masters one at a time. */
 const aboutOtherData = (self: string, etcd: OwnState['etcd']): Partial<HostReport> =>
   etcd === 'outdated'
     ? { lostData: 'its data directory belongs to a previous member' }

@@ -1,7 +1,7 @@
 import { messageOf } from '../../../../base/errors.ts'
 import { decideHealing, type HealingStep } from '../../../../core/healing/decide.ts'
 import { type HealingNote, type Leadership, leadershipOf } from '../../../../core/healing/leadership.ts'
-import { manualChangeIn, namesOf, sparesIn, whyPaused } from '../../../../core/healing/pool.ts'
+import { manualChangeIn, namesOf, rivalIn, sparesIn, whyPaused } from '../../../../core/healing/pool.ts'
 import { warningsAbout } from '../../../../core/healing/warnings.ts'
 import { advancePool, noticeMs, type PoolWatch } from '../../../../core/healing/watch.ts'
 import type { EtcdStatus } from '../../../../kube/etcd/client.ts'
@@ -57,7 +57,7 @@ export function leader(
     const step = (isStored || fillsVacancy) && host.nowMs() - atMs < noticeMs ? decided : undefined
     const problem = step && (await takeStep(step, pool, options, host).then(() => undefined, messageOf))
     const removed = step?.do === 'remove' && !problem ? [step.host] : []
-    const mayDemote = !whyPaused(pool) && !pool.rival && !manualChangeIn(pool)
+    const mayDemote = !whyPaused(pool) && !rivalIn(pool) && !manualChangeIn(pool)
     // A failed host cannot remove its own label.
     if (mayDemote && (removed.length > 0 || atMs - demotedMs > demoteEveryMs)) {
       demotedMs = atMs
