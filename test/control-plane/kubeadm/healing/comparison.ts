@@ -145,13 +145,34 @@ export function comparison(layout: Layout) {
   /** The exception for spares: one that has become a master is down, and its predecessor may not take its place again. */
   function cannotSwapBack(): boolean {
     const down = healed.pool.filter((host) => votes(healed, host) && !serves(host))
+    const failsLinkTest = (host: Host): boolean =>
+      healed.pool.some((one) => votes(healed, one) && serves(one) && !isFullyLinked(healed, host, one)) &&
+      notesIn(healed).some((note) => note.host === host.name && note.text.includes('cannot connect'))
     const isLeftOut = (host: Host): boolean =>
-      votes(plain, host) && !votes(healed, host) && isUnfit(healed, host)
+      votes(plain, host) && !votes(healed, host) && (isUnfit(healed, host) || failsLinkTest(host))
     return (
       down.some((host) => !votes(plain, host)) &&
       (healed.pool.some(isLeftOut) || (layout.isOldEtcd && down.length > 1))
     )
   }
+
+  /** The exception for a corrupt member: it rejoins only with the masters' keys, and the agents must say so. */
+  const lacksKeysToRejoin = (): boolean =>
+    [...pastOf(healed).broken].some(
+      (host) =>
+        host.keys !== healed.keys &&
+        !votes(healed, host) &&
+        notesIn(healed).some((note) => note.host === host.name && note.text.includes('its keys differ')),
+    )
+
+  /** The exception for a member that an administrator adds after healing has taken over and made its host a spare. */
+  const isAddedTooLate = (): boolean =>
+    healed.pool.some(
+      (host) =>
+        votes(healed, host) &&
+        !memberOn(healed, host).isStarted &&
+        notesIn(healed).some((note) => note.host === host.name && /stands by.*left alone/.test(note.text)),
+    )
 
   /** The exception for an administrator's work that begins during a swap. It holds only if the agents say so. */
   const isSwapPaused = (): boolean =>
@@ -173,7 +194,8 @@ export function comparison(layout: Layout) {
 
   function whyWeaker(): string | undefined {
     if (!plain.leader || outage?.isInSwap || !isTolerable(healed)) return undefined
-    if (cannotSwapBack() || isSwapPaused() || isSwapCutOff()) return undefined
+    const exceptions = [cannotSwapBack, lacksKeysToRejoin, isAddedTooLate, isSwapPaused, isSwapCutOff]
+    if (exceptions.some((applies) => applies())) return undefined
     const isNew = (host: Host): boolean => !founders.has(host.data.id)
     const [without, own] = [weaknessOf(plain, () => false), weaknessOf(healed, isNew)]
     if (own.tolerance < without.tolerance) return 'tolerates fewer failures'
@@ -182,8 +204,10 @@ export function comparison(layout: Layout) {
     if (isSurplus && healed.blocks.length === 0 && !isAnyAtWork(healed))
       return 'keeps an unreachable voter that the cluster does not need'
     if (own.tolerance > without.tolerance) return undefined
-    if (own.hosts > without.hosts) return 'has more single points of failure'
-    const isWarned = notesIn(healed).some(({ text }) => /are in zone|has \d voters/.test(text))
+    // The exception for a cluster that is forced during a swap: the swap goes on, and may stall at two voters.
+    if (own.hosts > without.hosts)
+      return pastOf(healed).wasForcedInSwap && serving === 2 ? undefined : 'has more single points of failure'
+    const isWarned = notesIn(healed).some(({ text }) => /are in zone|has \d (of \d )?voters/.test(text))
     const isWhole =
       healed.pool.every((host) => !votes(healed, host) || (serves(host) && hasMemberData(healed, host))) &&
       healed.blocks.length === 0
@@ -205,6 +229,11 @@ export function comparison(layout: Layout) {
     return isUndisturbed && voters.some(({ data }) => !data) ? 'leaves a member without data' : undefined
   }
 
+  /** A host keeps an administrator's restore that it never followed, and the agents must say so. */
+  const isLeftWithOwnRestore = ({ name, data }: Host): boolean =>
+    data?.cluster.origin === 'hand' &&
+    notesIn(healed).some(({ text }) => text.includes(`${name} has data from another etcd cluster`))
+
   /** With everything repaired, only a lost quorum or an administrator's work can keep it from full recovery. */
   function whyUnhealed(): string | undefined {
     if (!healed.leader) return undefined
@@ -213,6 +242,7 @@ export function comparison(layout: Layout) {
     const isOperators =
       healed.cluster.origin === 'hand' ||
       healed.pool.some(({ work }) => work) ||
+      healed.pool.some(isLeftWithOwnRestore) ||
       (votersOf(healed.acknowledged).length === 1 && !isInSwap)
     const serving = healed.pool.filter(
       (host) => host.manifests === 'all' && host.leader === healed.leader && serves(host),

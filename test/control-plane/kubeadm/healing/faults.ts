@@ -241,6 +241,8 @@ const works: Record<string, { sees(world: World, host: Host): unknown; change: C
       !world.pool.some(({ work }) => work),
     change(world, host) {
       const { entry } = host.data
+      const past = pastOf(world)
+      past.wasForcedInSwap = past.hasVacated && votersOf(entry).length < world.layout.masters.length
       const own = { ...ownMember(host), isLearner: false }
       const removed = [...entry.removed, ...entry.members.flatMap(({ id }) => (id === own.id ? [] : id))]
       host.data.entry = { ...entry, parent: entry, index: entry.index + 1, members: [own], removed }

@@ -103,6 +103,13 @@ export const mutants: Record<string, Mutant> = {
       { begin: 'd lacks an image', end: 'd has-everything', atMs: 0, forMs: 70_000 },
     ],
   },
+  "a former master's restore holds healing": without(
+    core('pool'),
+    ' ?? spareAnomalyIn(pool)',
+    '',
+    'dies loses-data restores',
+    /spares.*for-all/,
+  ),
   'a rival holds healing': without(core('pool'), ' ?? rivalIn(pool)', '', 'dies restores', /restores/),
   "a spare's own manifests are left alone": without(
     core('own'),

@@ -1,4 +1,5 @@
 import type { OwnStep } from '../../../../src/core/healing/own.ts'
+import { majority } from '../../../../src/core/quorum/majority.ts'
 import { serves } from './raft.ts'
 import {
   type Host,
@@ -18,12 +19,12 @@ import {
 const noticeMs = 45_000
 
 interface Past {
-  /** When each host last could have become a master, and last could not have served under any leader. */
+  /** When each host last could have become a master, links aside, and last could not have served under any leader. */
   soundMs: Map<Host, number>
   unusableMs: Map<Host, number>
-  /** When its disk and its links last worked. An agent tests these at different moments. */
+  /** When its disk last worked, and its link to each host that serves. An agent tests these at different moments. */
   writableMs: Map<Host, number>
-  linkedMs: Map<Host, number>
+  linkedMs: Map<number, number>
   /** When each last served, or had no data to serve. */
   servedMs: Map<Host, number>
   /** When each last had the cluster's keys. */
@@ -38,6 +39,10 @@ interface Past {
   freed?: { host: Host; data: Host['data']; sinceMs?: number }
   /** Healing has tried to remove a member, or a recovery has left places empty. */
   hasVacated: boolean
+  /** The hosts whose members were removed because they kept crashing. */
+  broken: Set<Host>
+  /** An administrator has forced a new cluster while healing had left a place empty. */
+  wasForcedInSwap?: boolean
   /** A voter has forgotten writes that it had acknowledged. */
   hasRevertedVoter?: boolean
 }
@@ -55,6 +60,7 @@ export function pastOf(world: World): Past {
       currentKeysMs: new Map(),
       hiddenMs: new Map(),
       emptyMs: new Map(),
+      broken: new Set(),
       hasVacated: false,
     })
   return pasts.get(world)
@@ -63,19 +69,22 @@ export function pastOf(world: World): Past {
 const servingIn = (world: World): Host[] =>
   world.pool.filter((host) => serves(host) && host.data.cluster === world.cluster)
 
+const linkOf = (host: Host, voter: Host): number => 16 * host.at + voter.at
+
 /** Call it after each round. */
 export function watchHosts(world: World): void {
   const { soundMs, writableMs, linkedMs, unusableMs, servedMs, currentKeysMs, hiddenMs, emptyMs } =
     pastOf(world)
   const serving = servingIn(world)
   for (const host of world.pool) {
-    // A host that an administrator has replaced becomes a spare like any other.
-    const isFree = !host.work || host.work === 'removed'
+    // A host that an administrator has replaced becomes a spare like any other, until etcd accepts it again.
+    const isFree = !host.work || host.work === 'removed' || host.work === 'adding'
     const isPrepared = host.manifests === 'none' && host.hasSpareManifests && !host.lacks && isFree
     if (!host.isReadOnly) writableMs.set(host, world.nowMs)
-    if (serving.every((voter) => isFullyLinked(world, host, voter))) linkedMs.set(host, world.nowMs)
-    if (isPrepared && runs(world, host) && host.isMounted)
-      soundMs.set(host, Math.min(writableMs.get(host), linkedMs.get(host)))
+    for (const voter of world.pool)
+      if (!serving.includes(voter) || isFullyLinked(world, host, voter))
+        linkedMs.set(linkOf(host, voter), world.nowMs)
+    if (isPrepared && runs(world, host) && host.isMounted) soundMs.set(host, writableMs.get(host))
     if (!host.data && votes(world, host)) emptyMs.set(memberOn(world, host).id, world.nowMs)
     if (serves(host) || host.panics || host.data?.id !== memberOn(world, host)?.id)
       servedMs.set(host, world.nowMs)
@@ -92,6 +101,7 @@ export function watchHosts(world: World): void {
     const canTell =
       hasWorkingAgent(world, host) &&
       !host.isReadOnly &&
+      (host.memory?.clusterId ?? world.cluster.id) === world.cluster.id &&
       serving.every((voter) => isFullyLinked(world, host, voter))
     if (host.work !== 'restored' || !host.isUp || !(host.isReady || canTell)) hiddenMs.set(host, world.nowMs)
   }
@@ -151,14 +161,18 @@ const breaks = (world: World, rule: string, is: unknown): void => void (is && wo
 
 /** @param isLate the agent has stalled since it decided, so only etcd's own checks protect the cluster */
 export function checkRemoval(world: World, via: Host, id: string, isLate: boolean): void {
-  const { soundMs, unusableMs, servedMs, hiddenMs, emptyMs } = Object.assign(pastOf(world), {
-    hasVacated: true,
-  })
+  const { soundMs, linkedMs, unusableMs, servedMs, hiddenMs, emptyMs, broken } = Object.assign(
+    pastOf(world),
+    {
+      hasVacated: true,
+    },
+  )
   const member = votersOf(world.acknowledged).find((one) => one.id === id)
   if (!member || via.data.cluster !== world.cluster) return
   const host = hostNamed(world, member.host)
   if (host.work === 'restored' && host.data?.id === id && (host.panics || isLate))
     pastOf(world).freed = { host, data: host.data, sinceMs: isLate ? undefined : world.nowMs }
+  if (host.panics) broken.add(host)
   if (isLate) return
   const isRecent = (atMs = Number.NEGATIVE_INFINITY): boolean => world.nowMs - atMs <= noticeMs
   breaks(world, "interferes with an administrator's work", !member.isStarted && isRecent(member.addedMs))
@@ -167,7 +181,10 @@ export function checkRemoval(world: World, via: Host, id: string, isLate: boolea
     host.panics ||
     isRecent(emptyMs.get(id)) ||
     servingIn(world).length >= world.layout.masters.length
-  const successors = world.pool.filter((one) => isRecent(soundMs.get(one))).length
+  const successors = world.pool.filter(
+    (one) =>
+      isRecent(soundMs.get(one)) && world.pool.every((voter) => isRecent(linkedMs.get(linkOf(one, voter)))),
+  ).length
   // A host that has lost its data is its own successor.
   const returning = world.pool.filter(
     (one) => !votes(world, one) && one.manifests !== 'none' && runs(world, one),
@@ -176,7 +193,13 @@ export function checkRemoval(world: World, via: Host, id: string, isLate: boolea
   // An older etcd takes no learner until all of these are gone, so the first removal decides for all of them.
   const down = world.pool.filter((one) => votes(world, one) && !isRecent(servedMs.get(one))).length
   const unserved = world.layout.masters.length - (votersOf(world.acknowledged).length - down)
-  const needed = world.layout.isOldEtcd ? Math.min(down, unserved) : vacancies
+  // If etcd would take a learner without this removal, the empty places come first.
+  const couldAdd = servingIn(world).length >= majority(votersOf(world.acknowledged).length + 1)
+  const needed = world.layout.isOldEtcd
+    ? Math.min(down, unserved)
+    : couldAdd
+      ? vacancies
+      : Math.min(1, vacancies)
   breaks(
     world,
     'removes a master without a tested replacement',
