@@ -57,10 +57,12 @@ test('lose-volumes gives a master a new member, and keeps its old data', async (
   const after = await voters()
   expect(Object.keys(after).sort()).toEqual(Object.keys(before).sort())
   expect(after[victim]).not.toBe(before[victim])
-  await sh(
-    bed.host(victim.at(-1)),
-    'find /var/lib/etcd -maxdepth 1 -name "set-aside-*" -newer /root/before-drill -exec ls {}/member/wal \\; | grep -q wal',
-  )
+  // After 07-recoveries, two hosts have no mount for etcd, and keep old data outside its directory.
+  const host = bed.host(victim.at(-1))
+  const hasMount = (await sh(host, 'cat /proc/mounts')).includes(' /var/lib/etcd ')
+  const [folder, name] = hasMount ? ['/var/lib/etcd', 'set-aside-*'] : ['/var/lib/holdfast', 'etcd-2*']
+  const find = 'find "$1" -maxdepth 1 -name "$2" -newer /root/before-drill -exec ls {}/member/wal \\;'
+  expect(await sh(host, find, folder, name)).toContain('.wal')
 })
 
 test('an expired certificate is renewed', () => passes('expired-certificate'))
