@@ -13,6 +13,11 @@ const fatalZoneAmong = (voters: readonly PoolHost[]): PoolHost[] | undefined =>
 export const isSpread = (pool: Pool): boolean =>
   votersIn(pool).every(zoneOf) && !fatalZoneAmong(votersIn(pool))
 
+const zoneRisk = 'so losing it would break etcd quorum'
+
+/** Recognizes `zoneWarning` among an agent's notes, which are plain text. */
+export const isZoneWarning = (note: string): boolean => note.includes(zoneRisk)
+
 /** Warns only if a failover caused the imbalance or other masters would avoid it. With two zones it is unavoidable. */
 export function zoneWarning(pool: Pool): string | undefined {
   const voters = votersIn(pool)
@@ -22,5 +27,5 @@ export function zoneWarning(pool: Pool): string | undefined {
   const zones = [...Map.groupBy(pool.hosts, (host) => zoneOf(host) ?? host).values()]
   const places = zones.reduce((sum, hosts) => sum + Math.min(hosts.length, maxPerZone), 0)
   if (places < pool.masters && !pool.record.wasSpread) return undefined
-  return `${namesOf([first, ...others]).join(' and ')} are in zone ${zoneOf(first)}, so losing it would break etcd quorum. Choose masters in other zones with \`holdfast host convert --masters\``
+  return `${namesOf([first, ...others]).join(' and ')} are in zone ${zoneOf(first)}, ${zoneRisk}. Choose masters in other zones with \`holdfast host convert --masters\``
 }

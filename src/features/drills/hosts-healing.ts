@@ -1,6 +1,7 @@
 import { HoldfastError } from '../../base/errors.ts'
 import type { CheckResult } from '../../control-plane/checks/check.ts'
 import { gatewayUnit } from '../../control-plane/kubeadm/host/paths.ts'
+import { isZoneWarning } from '../../core/healing/zones.ts'
 import { type Healing, healingOf } from '../../spec/healing.ts'
 import { hasSpares } from '../../spec/host-roles.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
@@ -24,12 +25,22 @@ export function declaredHealing({ spec }: ClusterSpec): HostHealing | undefined 
   return healing?.isEnabled ? { ...healing, hasSpare: hasSpares(spec.hosts ?? []) } : undefined
 }
 
+/** A failover can leave two masters in one zone, but that keeps nothing from healing. */
+const withoutZoneWarning = (reason: string): string =>
+  reason
+    .split('; ')
+    .filter((note) => !isZoneWarning(note))
+    .join('; ')
+
 /** Finds a stopped agent or component, an unready spare, or a master that could bootstrap an empty etcd. Pure. */
 export const obstacleIn = (results: readonly CheckResult[]): string | undefined =>
-  results.find(
-    ({ name, ok, note }) =>
-      ['api', 'agents', 'stopped', 'healing', 'masters'].includes(name) && (!ok || note),
-  )?.reason
+  results
+    .filter(
+      ({ name, ok, note }) =>
+        ['api', 'agents', 'stopped', 'healing', 'masters'].includes(name) && (!ok || note),
+    )
+    .map(({ reason }) => withoutZoneWarning(reason))
+    .find((reason) => reason !== '')
 
 export const mayNeedHealing = (drill: Drill): boolean =>
   drill.target !== 'worker' && (isKill(drill) || drill.name === 'hang-machine')

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { HoldfastError } from '../../../src/base/errors.ts'
 import { silent } from '../../../src/base/events.ts'
+import { zoneWarning } from '../../../src/core/healing/zones.ts'
 import { apiTarget } from '../../../src/features/drills/api-client.ts'
 import { seededRandom } from '../../../src/features/drills/choose-victim.ts'
 import { neighbourOf } from '../../../src/features/drills/faults/disk.ts'
@@ -140,6 +141,20 @@ test('no drill that needs healing starts if something prevents it, not even with
   cluster.learners.add('a')
   expect(await refusal('lose-volumes', {})).toContain('lose quorum permanently')
   expect(cluster.actions).toEqual([])
+})
+
+test('masters in one zone, as after an earlier drill, are no obstacle, and hide none', () => {
+  const voters = [...'abd'].map((name, at) => ({
+    name,
+    member: { state: 'voter' },
+    report: { zone: 'rsr'[at] },
+  }))
+  const zones = `a: ${zoneWarning({ hosts: voters, masters: 3, record: { wasSpread: true } })}`
+  const obstacleWith = (reason) => obstacleIn([{ name: 'healing', ok: true, note: 'warning', reason }])
+
+  expect(zones).toContain('a and d are in zone r')
+  expect(obstacleWith(zones)).toBeUndefined()
+  expect(obstacleWith(`${zones}; c: it is left alone; no spare`)).toBe('c: it is left alone; no spare')
 })
 
 test.each([
