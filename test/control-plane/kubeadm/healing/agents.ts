@@ -273,7 +273,7 @@ function takeStep(world: World, host: Host, step: OwnStep): void {
     'start-control-plane': [{ manifests: 'all', hasSpareManifests: false }, 'starts its control plane'],
   }[step]
   Object.assign(host, change)
-  if (step === 'stand-by' && host.work === 'restored')
+  if (step !== 'start-control-plane' && host.work === 'restored')
     Object.assign(host, { work: undefined, kept: undefined })
   world.events.push(`${host.name} ${words}`)
   runRaft(world)

@@ -6,6 +6,7 @@ import { runRaft, serves } from './raft.ts'
 import { pastOf, watchHosts } from './rules.ts'
 import {
   type Host,
+  hostNamed,
   isFullyLinked,
   isLinked,
   type Layout,
@@ -142,36 +143,58 @@ export function comparison(layout: Layout) {
     return healed.events.splice(0)
   }
 
-  /** The exception for spares: one that has become a master is down, and its predecessor may not take its place again. */
+  const isSaid = ({ name }: Host, pattern: RegExp): boolean =>
+    notesIn(healed).some(({ host, text }) => host === name && pattern.test(text))
+
+  /** The exception for spares: one that has become a member has failed, and its predecessor may not take its place again. */
   function cannotSwapBack(): boolean {
     const down = healed.pool.filter((host) => votes(healed, host) && !serves(host))
     const failsLinkTest = (host: Host): boolean =>
       healed.pool.some((one) => votes(healed, one) && serves(one) && !isFullyLinked(healed, host, one)) &&
-      notesIn(healed).some((note) => note.host === host.name && note.text.includes('cannot connect'))
+      isSaid(host, /cannot connect/)
     const isLeftOut = (host: Host): boolean =>
       votes(plain, host) && !votes(healed, host) && (isUnfit(healed, host) || failsLinkTest(host))
-    return (
-      down.some((host) => !votes(plain, host)) &&
-      (healed.pool.some(isLeftOut) || (layout.isOldEtcd && down.length > 1))
+    const failed = [...pastOf(healed).members].filter(
+      (host) => !votes(plain, host) && (votes(healed, host) ? !serves(host) : isFaulty(healed, host)),
+    )
+    return failed.some(
+      (host) =>
+        healed.pool.some(isLeftOut) ||
+        (layout.isOldEtcd && down.includes(host) && down.length > 1) ||
+        (host.version !== usualVersion && isSaid(host, /left alone: the masters run versions/)),
     )
   }
 
   /** The exception for a corrupt member: it rejoins only with the masters' keys, and the agents must say so. */
   const lacksKeysToRejoin = (): boolean =>
     [...pastOf(healed).broken].some(
-      (host) =>
-        host.keys !== healed.keys &&
-        !votes(healed, host) &&
-        notesIn(healed).some((note) => note.host === host.name && note.text.includes('its keys differ')),
+      (host) => host.keys !== healed.keys && !votes(healed, host) && isSaid(host, /its keys differ/),
     )
 
   /** The exception for a member that an administrator adds after healing has taken over and made its host a spare. */
   const isAddedTooLate = (): boolean =>
+    [...pastOf(healed).addedLate].some((host) =>
+      isSaid(host, /stands by.*left alone|cannot replace a master/),
+    )
+
+  /** The exception for an administrator's join of a host that cannot reach the leader. Without agents, another may lead. */
+  const isJoinCutOff = (): boolean =>
+    !!healed.leader &&
     healed.pool.some(
       (host) =>
-        votes(healed, host) &&
-        !memberOn(healed, host).isStarted &&
-        notesIn(healed).some((note) => note.host === host.name && /stands by.*left alone/.test(note.text)),
+        host.work === 'joining' &&
+        !isFullyLinked(healed, host, healed.leader) &&
+        isFullyLinked(plain, hostNamed(plain, host.name), plain.leader),
+    )
+
+  /** The exception for a rolled-back disk. It crashes a follower, but not a host that led, as it may without agents. */
+  const isRevertNoticed = (): boolean =>
+    !!pastOf(healed).hasRevertedVoter &&
+    healed.pool.some(
+      (host) =>
+        host.panics &&
+        serves(hostNamed(plain, host.name)) &&
+        isSaid(host, /left alone: etcd rejects new members/),
     )
 
   /** The exception for an administrator's work that begins during a swap. It holds only if the agents say so. */
@@ -180,21 +203,30 @@ export function comparison(layout: Layout) {
     isAnyAtWork(healed) &&
     notesIn(healed).some(({ text }) => text.startsWith('healing is paused'))
 
-  /** The exception for links that break during a swap: each other working voter has lost its link to one of the leader's followers. */
+  /** The exception for links that break during a swap: each follower has lost a link to another, or the only one to the leader. */
   function isSwapCutOff(): boolean {
     const followers = healed.pool.filter(
       (host) => votes(healed, host) && serves(host) && host !== healed.leader,
     )
+    const others = followers.length === 1 && healed.leader ? [healed.leader] : followers
     return (
       isInSwap &&
-      followers.every((one) => followers.some((other) => !isFullyLinked(healed, one, other))) &&
+      followers.every((one) => others.some((other) => !isFullyLinked(healed, one, other))) &&
       notesIn(healed).some(({ text }) => text.includes('cannot connect to the etcd ports'))
     )
   }
 
   function whyWeaker(): string | undefined {
     if (!plain.leader || outage?.isInSwap || !isTolerable(healed)) return undefined
-    const exceptions = [cannotSwapBack, lacksKeysToRejoin, isAddedTooLate, isSwapPaused, isSwapCutOff]
+    const exceptions = [
+      cannotSwapBack,
+      lacksKeysToRejoin,
+      isAddedTooLate,
+      isJoinCutOff,
+      isRevertNoticed,
+      isSwapPaused,
+      isSwapCutOff,
+    ]
     if (exceptions.some((applies) => applies())) return undefined
     const isNew = (host: Host): boolean => !founders.has(host.data.id)
     const [without, own] = [weaknessOf(plain, () => false), weaknessOf(healed, isNew)]
@@ -207,7 +239,9 @@ export function comparison(layout: Layout) {
     // The exception for a cluster that is forced during a swap: the swap goes on, and may stall at two voters.
     if (own.hosts > without.hosts)
       return pastOf(healed).wasForcedInSwap && serving === 2 ? undefined : 'has more single points of failure'
-    const isWarned = notesIn(healed).some(({ text }) => /are in zone|has \d (of \d )?voters/.test(text))
+    const isWarned = notesIn(healed).some(({ text }) =>
+      /are in zone|has \d (of \d )?voters|is missing a member/.test(text),
+    )
     const isWhole =
       healed.pool.every((host) => !votes(healed, host) || (serves(host) && hasMemberData(healed, host))) &&
       healed.blocks.length === 0

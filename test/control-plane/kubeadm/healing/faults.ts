@@ -4,7 +4,16 @@ import {
 } from '../../../../src/control-plane/kubeadm/host/healing-records.ts'
 import { revisionsPerGeneration } from '../../../../src/core/quorum/records.ts'
 import { durationMs } from '../../../../src/spec/repair.ts'
-import { addMember, moveLeader, ownMember, promoteMember, removeMember, runRaft, serves } from './raft.ts'
+import {
+  addMember,
+  moveLeader,
+  ownMember,
+  promoteMember,
+  removeMember,
+  runRaft,
+  serves,
+  whyNotRemove,
+} from './raft.ts'
 import { pastOf } from './rules.ts'
 import {
   boot,
@@ -188,6 +197,7 @@ const works: Record<string, { sees(world: World, host: Host): unknown; change: C
   'is-removed': {
     sees: (world, host) =>
       isMaster(world, host) &&
+      !whyNotRemove(world, world.leader, memberOn(world, host).id) &&
       world.acknowledged.members
         .map((one) => one.host)
         .sort()
@@ -242,7 +252,8 @@ const works: Record<string, { sees(world: World, host: Host): unknown; change: C
     change(world, host) {
       const { entry } = host.data
       const past = pastOf(world)
-      past.wasForcedInSwap = past.hasVacated && votersOf(entry).length < world.layout.masters.length
+      past.wasForcedInSwap ||=
+        past.removed.has(entry.removed.at(-1)) && votersOf(entry).length < world.layout.masters.length
       const own = { ...ownMember(host), isLearner: false }
       const removed = [...entry.removed, ...entry.members.flatMap(({ id }) => (id === own.id ? [] : id))]
       host.data.entry = { ...entry, parent: entry, index: entry.index + 1, members: [own], removed }
@@ -331,8 +342,10 @@ export function continueWork(world: World): void {
     if (host.work === 'joining') continueJoin(world, host)
     if (host.work !== 'adding' || !world.leader || !runs(world, host)) continue
     if (memberOn(world, host)) host.work = undefined
-    else if (!addMember(world, world.leader, host.name, false))
+    else if (!addMember(world, world.leader, host.name, false)) {
       Object.assign(host, { work: undefined, data: undefined, isUp: false })
+      if (world.nowMs - host.workSinceMs >= 3_600_000) pastOf(world).addedLate.add(host)
+    }
   }
 }
 

@@ -217,7 +217,7 @@ export function promoteMember(world: World, via: Host, id: string): Refusal {
   })
 }
 
-export function removeMember(world: World, via: Host, id: string | undefined): Refusal {
+export function whyNotRemove(world: World, via: Host, id: string | undefined): Refusal {
   const { entry } = via.data
   const member = entry.members.find((one) => one.id === id)
   if (!member) return 'member not found'
@@ -231,10 +231,15 @@ export function removeMember(world: World, via: Host, id: string | undefined): R
     countVoters(entry, peers) - 1 < majority(rest.length)
   )
     return 'unhealthy cluster'
-  return changeMembers(world, via, {
-    members: entry.members.filter((one) => one !== member),
-    removed: [...entry.removed, id],
-  })
+  return undefined
+}
+
+export function removeMember(world: World, via: Host, id: string | undefined): Refusal {
+  const { members, removed } = via.data.entry
+  return (
+    whyNotRemove(world, via, id) ??
+    changeMembers(world, via, { members: members.filter((one) => one.id !== id), removed: [...removed, id] })
+  )
 }
 
 export function moveLeader(world: World, to: Host | undefined): Refusal {

@@ -39,9 +39,15 @@ interface Past {
   freed?: { host: Host; data: Host['data']; sinceMs?: number }
   /** Healing has tried to remove a member, or a recovery has left places empty. */
   hasVacated: boolean
-  /** The hosts whose members were removed because they kept crashing. */
+  /** The IDs of the members that healing has tried to remove. */
+  removed: Set<string>
+  /** The hosts whose members were removed because they kept crashing, until they vote again. */
   broken: Set<Host>
-  /** An administrator has forced a new cluster while healing had left a place empty. */
+  /** The hosts that an administrator added back over an hour after removing them, until they vote again. */
+  addedLate: Set<Host>
+  /** The hosts that have ever been members. */
+  members: Set<Host>
+  /** An administrator has forced a new cluster while healing had left a place empty, and it has not grown back yet. */
   wasForcedInSwap?: boolean
   /** A voter has forgotten writes that it had acknowledged. */
   hasRevertedVoter?: boolean
@@ -60,7 +66,10 @@ export function pastOf(world: World): Past {
       currentKeysMs: new Map(),
       hiddenMs: new Map(),
       emptyMs: new Map(),
+      removed: new Set(),
       broken: new Set(),
+      addedLate: new Set(),
+      members: new Set(),
       hasVacated: false,
     })
   return pasts.get(world)
@@ -78,7 +87,9 @@ export function watchHosts(world: World): void {
   const serving = servingIn(world)
   for (const host of world.pool) {
     // A host that an administrator has replaced becomes a spare like any other, until etcd accepts it again.
-    const isFree = !host.work || host.work === 'removed' || host.work === 'adding'
+    // So does a spare whose restored etcd has stopped, once its agent holds the ports.
+    const hasStopped = host.work === 'restored' && host.isListening
+    const isFree = !host.work || host.work === 'removed' || host.work === 'adding' || hasStopped
     const isPrepared = host.manifests === 'none' && host.hasSpareManifests && !host.lacks && isFree
     if (!host.isReadOnly) writableMs.set(host, world.nowMs)
     for (const voter of world.pool)
@@ -107,6 +118,18 @@ export function watchHosts(world: World): void {
   }
   watchLearner(world)
   watchFreed(world)
+  watchExceptions(world)
+}
+
+function watchExceptions(world: World): void {
+  const past = pastOf(world)
+  for (const host of world.pool) if (memberOn(world, host)) past.members.add(host)
+  const sound = servingIn(world).filter((host) => votes(world, host) && !host.panics)
+  for (const host of sound) {
+    past.broken.delete(host)
+    past.addedLate.delete(host)
+  }
+  if (sound.length >= world.layout.masters.length) past.wasForcedInSwap = false
 }
 
 const hasWorkingAgent = (world: World, host: Host): boolean =>
@@ -161,12 +184,9 @@ const breaks = (world: World, rule: string, is: unknown): void => void (is && wo
 
 /** @param isLate the agent has stalled since it decided, so only etcd's own checks protect the cluster */
 export function checkRemoval(world: World, via: Host, id: string, isLate: boolean): void {
-  const { soundMs, linkedMs, unusableMs, servedMs, hiddenMs, emptyMs, broken } = Object.assign(
-    pastOf(world),
-    {
-      hasVacated: true,
-    },
-  )
+  const { soundMs, linkedMs, unusableMs, servedMs, hiddenMs, emptyMs, broken, removed } = pastOf(world)
+  pastOf(world).hasVacated = true
+  removed.add(id)
   const member = votersOf(world.acknowledged).find((one) => one.id === id)
   if (!member || via.data.cluster !== world.cluster) return
   const host = hostNamed(world, member.host)
@@ -262,10 +282,13 @@ export function checkOwnStep(world: World, host: Host, step: OwnStep): void {
     "interferes with an administrator's work",
     (host.work === 'restored' && host.isUp && pastOf(world).freed?.data !== host.data) || isOut(world, host),
   )
+  // A spare may join once its restored etcd has stopped. That keeps the data.
   breaks(
     world,
     "interferes with an administrator's work",
-    host.work === 'restored' && host.kept.manifests === 'none',
+    host.work === 'restored' &&
+      host.kept.manifests === 'none' &&
+      (step !== 'join-etcd' || host.manifests !== 'none'),
   )
   breaks(world, 'deletes manifests', host.manifests === 'no-etcd')
 }
