@@ -46,12 +46,18 @@ function isFaulty(world: World, host: Host): boolean {
   const isDown = host.isOff ? host.isDead : !runs(world, host)
   const hasLostData = votes(world, host) && !hasMemberData(world, host)
   const isLeftOut = !!host.data && host.data.cluster !== world.cluster
+  // A spare follows an administrator's restore only while that has all its voters.
+  const hasMissedRestore =
+    world.cluster.origin === 'hand' &&
+    !votes(world, host) &&
+    (host.memory?.clusterId ?? world.cluster.id) !== world.cluster.id
   return (
     isDown ||
     isBroken(host) ||
     isUnfit(world, host) ||
     hasLostData ||
     isLeftOut ||
+    hasMissedRestore ||
     world.nowMs - host.switchedOffMs < restartMs
   )
 }

@@ -31,7 +31,7 @@ interface Past {
   currentKeysMs: Map<Host, number>
   /** When an administrator's restore on each was last hidden from the agents. */
   hiddenMs: Map<Host, number>
-  /** When each voter, by its ID, last had no data. */
+  /** When each voter, by its ID, last had no data, or data that crashed it. */
   emptyMs: Map<string, number>
   /** Since when this leader has had a learner that does not run, although a spare could take its place. */
   waiting?: { leader: Host; learner: Host; sinceMs: number }
@@ -96,7 +96,7 @@ export function watchHosts(world: World): void {
       if (!serving.includes(voter) || isFullyLinked(world, host, voter))
         linkedMs.set(linkOf(host, voter), world.nowMs)
     if (isPrepared && runs(world, host) && host.isMounted) soundMs.set(host, writableMs.get(host))
-    if (!host.data && votes(world, host)) emptyMs.set(memberOn(world, host).id, world.nowMs)
+    if ((!host.data || host.panics) && votes(world, host)) emptyMs.set(memberOn(world, host).id, world.nowMs)
     if (serves(host) || host.panics || host.data?.id !== memberOn(world, host)?.id)
       servedMs.set(host, world.nowMs)
     if (host.keys === world.keys) currentKeysMs.set(host, world.nowMs)
