@@ -35,7 +35,8 @@ const timed = [
 /** They need root, but each keeps to its own folder or namespaces, and mostly waits. */
 const confined = [
   'test/e2e/{etcd-salvage,etcd-uncommitted,file-store-processes,forwarding,hosts-etcd,hosts-folders,images,local-volume}.test.ts',
-  'test/e2e/{backup-restore,network-policies,pod-network,settings-plan,ssh-host,volume-format}.test.ts',
+  'test/e2e/{backup-choosing,backup-restore,backup-waiting,recycle-bin}.test.ts',
+  'test/e2e/{network-policies,pod-network,settings-plan,ssh-host,volume-format}.test.ts',
 ]
 
 const sideBySide = {

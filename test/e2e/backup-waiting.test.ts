@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { eventually } from '../../e2e/support/wait.ts'
-import { startControlPlane } from './support.ts'
+import { startControlPlane } from '../soak/snapshots/support.ts'
+import { eventually } from './support/wait.ts'
 
 /* A real control plane. This file plays the kubelet and the provisioner. Each case has its own namespace. */
 
