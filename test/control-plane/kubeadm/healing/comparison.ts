@@ -5,6 +5,7 @@ import { runKubernetes } from './power.ts'
 import { runRaft, serves } from './raft.ts'
 import { pastOf, watchHosts } from './rules.ts'
 import {
+  followsCluster,
   type Host,
   hostNamed,
   isFullyLinked,
@@ -48,9 +49,7 @@ function isFaulty(world: World, host: Host): boolean {
   const isLeftOut = !!host.data && host.data.cluster !== world.cluster
   // A spare follows an administrator's restore only while that has all its voters.
   const hasMissedRestore =
-    world.cluster.origin === 'hand' &&
-    !votes(world, host) &&
-    (host.memory?.clusterId ?? world.cluster.id) !== world.cluster.id
+    world.cluster.origin === 'hand' && !votes(world, host) && !followsCluster(world, host)
   return (
     isDown ||
     isBroken(host) ||

@@ -2,6 +2,7 @@ import type { OwnStep } from '../../../../src/core/healing/own.ts'
 import { majority } from '../../../../src/core/quorum/majority.ts'
 import { serves } from './raft.ts'
 import {
+  followsCluster,
   type Host,
   hostNamed,
   isFullyLinked,
@@ -112,7 +113,7 @@ export function watchHosts(world: World): void {
     const canTell =
       hasWorkingAgent(world, host) &&
       !host.isReadOnly &&
-      (host.memory?.clusterId ?? world.cluster.id) === world.cluster.id &&
+      followsCluster(world, host) &&
       serving.every((voter) => isFullyLinked(world, host, voter))
     if (host.work !== 'restored' || !host.isUp || !(host.isReady || canTell)) hiddenMs.set(host, world.nowMs)
   }
@@ -124,7 +125,7 @@ export function watchHosts(world: World): void {
 function watchExceptions(world: World): void {
   const past = pastOf(world)
   for (const host of world.pool) if (memberOn(world, host)) past.members.add(host)
-  const sound = servingIn(world).filter((host) => votes(world, host) && !host.panics)
+  const sound = servingIn(world).filter((host) => votes(world, host))
   for (const host of sound) {
     past.broken.delete(host)
     past.addedLate.delete(host)

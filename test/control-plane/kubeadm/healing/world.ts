@@ -254,4 +254,8 @@ export const votersOf = ({ members }: Entry): Member[] => members.filter(({ isLe
 export const memberOn = ({ acknowledged }: World, { name }: Host): Member | undefined =>
   acknowledged.members.find(({ host }) => host === name)
 
+/** Its agent remembers no other cluster. */
+export const followsCluster = (world: World, host: Host): boolean =>
+  (host.memory?.clusterId ?? world.cluster.id) === world.cluster.id
+
 export const votes = (world: World, host: Host): boolean => memberOn(world, host)?.isLearner === false
