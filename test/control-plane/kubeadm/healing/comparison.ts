@@ -178,8 +178,10 @@ export function comparison(layout: Layout) {
 
   /** The exception for a member that an administrator adds after healing has taken over and made its host a spare. */
   const isAddedTooLate = (): boolean =>
-    [...pastOf(healed).addedLate].some((host) =>
-      isSaid(host, /stands by.*left alone|cannot replace a master/),
+    [...pastOf(healed).addedLate].some(
+      (host) =>
+        isSaid(host, /stands by.*left alone|cannot replace a master/) ||
+        notesIn(healed).some(({ text }) => /voters, but \d are declared/.test(text)),
     )
 
   /** The exception for an administrator's join of a host that cannot reach the leader. Without agents, another may lead. */

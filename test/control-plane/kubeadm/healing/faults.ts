@@ -344,7 +344,8 @@ export function continueWork(world: World): void {
     if (memberOn(world, host)) host.work = undefined
     else if (!addMember(world, world.leader, host.name, false)) {
       Object.assign(host, { work: undefined, data: undefined, isUp: false })
-      if (world.nowMs - host.workSinceMs >= 3_600_000) pastOf(world).addedLate.add(host)
+      const wasWhole = votersOf(world.acknowledged).length > world.layout.masters.length
+      if (wasWhole || world.nowMs - host.workSinceMs >= 3_600_000) pastOf(world).addedLate.add(host)
     }
   }
 }

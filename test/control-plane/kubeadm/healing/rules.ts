@@ -44,7 +44,7 @@ interface Past {
   removed: Set<string>
   /** The hosts whose members were removed because they kept crashing, until they vote again. */
   broken: Set<Host>
-  /** The hosts that an administrator added back over an hour after removing them, until they vote again. */
+  /** The hosts that an administrator added back after an hour, or to a cluster with all its voters, until they vote again. */
   addedLate: Set<Host>
   /** The hosts that have ever been members. */
   members: Set<Host>
