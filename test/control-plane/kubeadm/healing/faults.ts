@@ -1,4 +1,6 @@
 import {
+  healingRecordFormat,
+  recordKey,
   recoveryKey,
   recoveryRecordFormat,
 } from '../../../../src/control-plane/kubeadm/host/healing-records.ts'
@@ -168,6 +170,15 @@ const endings: Record<string, Change> = {
 const begin = (world: World, host: Host, work: Host['work']): Host =>
   Object.assign(host, { work, workSinceMs: world.nowMs })
 
+/** If a failover has already recorded this removal, it goes on as after its own. */
+function removeByHand(world: World, host: Host): string | undefined {
+  const { id } = memberOn(world, host)
+  const stored = world.acknowledged.keys.get(recordKey)
+  if (stored && healingRecordFormat.parse(stored.value, recordKey).swap?.includes(id))
+    pastOf(world).hasVacated = true
+  return removeMember(world, world.leader, id)
+}
+
 const snapshotOf = ({ acknowledged: { keys, revision } }: World, isBumped: boolean) => ({
   keys,
   revision: revision + (isBumped ? revisionsPerGeneration : 0),
@@ -202,14 +213,13 @@ const works: Record<string, { sees(world: World, host: Host): unknown; change: C
         .map((one) => one.host)
         .sort()
         .join(),
-    change: (world, host) =>
-      removeMember(world, world.leader, memberOn(world, host).id) ?? begin(world, host, 'removed'),
+    change: (world, host) => removeByHand(world, host) ?? begin(world, host, 'removed'),
   },
   'is-reset': {
     sees: isMaster,
     change(world, host) {
       // kubeadm only warns if etcd refuses.
-      removeMember(world, world.leader, memberOn(world, host).id)
+      removeByHand(world, host)
       Object.assign(begin(world, host, 'reset'), {
         manifests: 'none',
         data: undefined,

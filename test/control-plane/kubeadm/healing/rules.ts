@@ -38,7 +38,7 @@ interface Past {
   waiting?: { leader: Host; learner: Host; sinceMs: number }
   /** Healing has removed a member whose restored snapshot kept crashing. The promise ends, with `sinceMs`, once its agent is hindered. */
   freed?: { host: Host; data: Host['data']; sinceMs?: number }
-  /** Healing has tried to remove a member, or a recovery has left places empty. */
+  /** A failover has begun to remove a member, or a recovery has left places empty. */
   hasVacated: boolean
   /** The IDs of the members that healing has tried to remove. */
   removed: Set<string>
