@@ -68,6 +68,12 @@ function decideMembers(situation: PoolSituation): Healing {
   const learner = learnerIn(situation)
   if (learner) return decideLearner(situation, learner)
   if (!hasVacancy(situation)) return decideRemoval(situation)
+  if (wasLeftAlone(situation)) {
+    const { record } = situation
+    // The next learner is the administrator's, even on the same host.
+    const forgotten = record.lastLearner && { record: { ...record, lastLearner: undefined } }
+    return { ...waitForAdministrator(situation, leftAlone), ...forgotten }
+  }
   if (acceptsLearner(situation)) return decideVacancy(situation)
   const removal = decideRemoval(situation)
   const why = `it rejects new members while ${namesOf(downIn(situation)).join(' or ')} is down`
@@ -122,11 +128,14 @@ function acceptsLearner(situation: PoolSituation): boolean {
   return connected === voters || (isLenient(situation) && connected >= majority(voters + 1))
 }
 
-/** Two voters both have to be up, so they fail twice as often as one. @param ready the hosts that could join */
-const stopsAtTwo = (situation: PoolSituation, ready: number): boolean =>
-  votersIn(situation).length === 1 && situation.masters > 2 && ready < 2
+/**
+ * An administrator has left a single voter during a failover. etcd adds one voter at a time, so one more failure could
+ * stop it at two, which both have to be up. Healing takes that risk only to undo its own removals.
+ */
+const wasLeftAlone = (situation: PoolSituation): boolean =>
+  votersIn(situation).length === 1 && situation.masters > 2 && !situation.record.leavesOneVoter
 
-const needsTwo = 'a single voter grows only once two hosts are ready'
+const leftAlone = 'healing did not reduce etcd to a single voter'
 
 function decideLearner(situation: PoolSituation, host: PoolHost): Healing {
   const { name, member: { id = '', state, serves } = {} } = host
@@ -147,8 +156,8 @@ function decideLearner(situation: PoolSituation, host: PoolHost): Healing {
   if (isUnreachable && countedMs >= startsWithinMs && joinersIn(situation).length > 0)
     return remove('it is unreachable as a learner, and another host is ready', true)
   // etcd accepts only one learner, so this one must not keep an administrator from adding theirs.
-  if (name === situation.record.lastLearner && stopsAtTwo(situation, 1 + joinersIn(situation).length))
-    return countedMs < startsWithinMs ? leaveAlone(situation, needsTwo) : remove(needsTwo, false)
+  if (name === situation.record.lastLearner && wasLeftAlone(situation))
+    return countedMs < startsWithinMs ? leaveAlone(situation, leftAlone) : remove(leftAlone, false)
   // Requires a response, because etcd would also promote a learner that died after catching up.
   return {
     ...(state === 'learner' && serves && isChecked && { step: { do: 'promote', host: name, id } }),
@@ -162,13 +171,11 @@ const vacancyNote = ({ self }: PoolSituation, why: string): HealingNote => ({
 })
 
 function decideVacancy(situation: PoolSituation): Healing {
-  const ready = joinersIn(situation)
   const rejoining = sparesIn(situation).find(({ name }) => name === situation.record.rejoining)
   if (rejoining && !replacementsIn(situation).includes(rejoining) && isWorthWaitingFor(situation, rejoining))
     return { notes: [{ host: rejoining.name, text: 'it lost its data, and is about to rejoin' }] }
-  const [next] = rankSpares(situation, ready, (host) => readyMs(situation, host))
+  const [next] = rankSpares(situation, joinersIn(situation), (host) => readyMs(situation, host))
   if (!next) return leaveAlone(situation, 'no spare is ready')
-  if (stopsAtTwo(situation, ready.length)) return leaveAlone(situation, needsTwo)
   return {
     step: { do: 'add-learner', host: next.name },
     record: withLearner(situation.record, next.name),

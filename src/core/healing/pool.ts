@@ -71,6 +71,8 @@ export interface Pool {
 export interface HealingRecord {
   /** The IDs of the members that the current failover removes. Defined until etcd has all its voters again. */
   swap?: string[] | undefined
+  /** Those removals leave a single voter, as when a stalled agent applies one late. */
+  leavesOneVoter?: boolean | undefined
   /** Failure counts of new members that are not yet stable, by host. */
   failures?: Record<string, number> | undefined
   /** The sum of those failures. Only agents of earlier releases read it. */

@@ -21,10 +21,12 @@ export function withRemoval(pool: Pool, { name, member }: PoolHost, isFailure: b
   const { record } = pool
   const { swap = [], failures = {}, removed = [] } = record
   if (!member || swap.includes(member.id)) return record
+  const staying = votersIn(pool).filter((one) => one.name !== name && !swap.includes(one.member?.id ?? ''))
   const next = {
     ...record,
     swap: [...swap, member.id],
     removed: member.state === 'voter' ? [...new Set([...removed, name])] : removed,
+    ...(member.state === 'voter' && staying.length === 1 && { leavesOneVoter: true }),
     ...(isSpread(pool) && { wasSpread: true }),
   }
   const count = failures[name]
@@ -54,7 +56,7 @@ export function settledRecord(situation: Pool & PoolWatch, isDrilled: boolean): 
   if (!endsFailover && !forgets && !isSpreadAgain && unproven.length === failures.length) return undefined
   const kept = {
     ...record,
-    ...(endsFailover && { swap: undefined, rejoining: undefined }),
+    ...(endsFailover && { swap: undefined, rejoining: undefined, leavesOneVoter: undefined }),
     ...(forgets && { removed: undefined, lastLearner: undefined }),
     ...(isSpreadAgain && { wasSpread: undefined }),
   }

@@ -229,8 +229,8 @@ export const mutants: Record<string, Mutant> = {
     core('decide'),
     'isOnlyJoining(situation) &&',
     'false &&',
-    'dies is-reset is-cut-from',
-    /spares.*is-reset/,
+    'is-reset is-cut-from',
+    /is-cut-from.*is-reset/,
   ),
   'a spare takes the place of a join that is cut off': without(
     core('decide'),
@@ -253,12 +253,19 @@ export const mutants: Record<string, Mutant> = {
     'is-removed is-made-a-voter',
     /is-added/,
   ),
-  'a single voter grows only to three': without(
+  'a single voter that an administrator has left does not grow': without(
     core('decide'),
-    'ready < 2',
+    '!situation.record.leavesOneVoter',
     'false',
     'dies loses-data turns-read-only forces-new-cluster',
     /forces/,
+  ),
+  'a single voter that healing has left grows': without(
+    core('record'),
+    'staying.length === 1',
+    'false',
+    'dies etcd-hangs leads loses-data sleeps-after-record turns-read-only',
+    /sleeps.*loses-data/,
   ),
   'the timer stands while an agent reports the master healthy': without(
     core('watch'),
