@@ -25,6 +25,7 @@ import { imageLayer, placeNft } from './machine-image.ts'
 import { metadataServer } from './metadata-server.ts'
 import { balancerAccepts } from './security-groups.ts'
 import { sshEntrance } from './ssh-entrance.ts'
+import { writeStandIns } from './stand-ins.ts'
 
 /**
  * An AWS whose instances are real machines: moto answers the API, and for each instance that it reports one machine of the
@@ -69,6 +70,7 @@ export async function startBed({ isBare = false } = {}): Promise<Bed> {
   const assets = { ...resolved, agentBundle: agent.path, agentSha256: agent.sha256 }
   const layer = imageLayer(assets.machineRoot, cache)
   const nft = placeNft((await resolvePortableAssets(wanted)).nftFiles, join(folder, 'nft'))
+  const standIns = await writeStandIns(cache, join(folder, 'stand-ins.tar'))
   const cluster: LocalCluster = { name: 'aws', index: 0, groups: {} }
   mkdirSync(localPaths(home).cluster(cluster.name), { recursive: true })
   const network = await ensureNetwork(home, cluster, { egress: 'none' })
@@ -89,6 +91,7 @@ export async function startBed({ isBare = false } = {}): Promise<Bed> {
   const instances = instancesOn(home, cluster.name, assets, {
     layer,
     nft,
+    standIns,
     gateway,
     endpoint: account.endpoint,
     isBare,

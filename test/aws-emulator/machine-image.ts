@@ -12,6 +12,7 @@ import {
 } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import type { RemoteAssets } from '../../src/assets/machine-assets.ts'
+import { pinnedImage } from '../../src/base/constants.ts'
 import { archiveSettings } from '../../src/clouds/machine-archive.ts'
 import { nftProgram } from '../../src/clouds/machine-services.ts'
 
@@ -76,6 +77,8 @@ export interface Image {
   layer: string
   /** From `placeNft`. */
   nft: string
+  /** From `writeStandIns`. */
+  standIns: string
   gateway: string
   /** Of AWS's API. */
   endpoint: string
@@ -100,7 +103,7 @@ growpart: {mode: 'off'}
  */
 export function layImage(
   upper: string,
-  { layer, nft, gateway, endpoint, isBare }: Image,
+  { layer, nft, standIns, gateway, endpoint, isBare }: Image,
   balancers: readonly string[],
 ): void {
   const put = (path: string, text: string) => {
@@ -138,6 +141,9 @@ ExecStart=/usr/bin/umount /opt/holdfast/node /opt/holdfast/agent.cjs${isBare ? '
   const later = '[Unit]\nAfter=cloud-init.service\nConditionPathExists=/etc/holdfast/user-data.json\n'
   put(`${units}/holdfast-agent.service.d/later.conf`, later)
   if (isBare) put(`${units}/containerd.service.d/later.conf`, later)
+  copyFileSync(standIns, join(upper, 'stand-ins.tar'))
+  const load = `/opt/holdfast/bin/ctr --namespace k8s.io images import --local --label=${pinnedImage} /stand-ins.tar`
+  put(`${units}/containerd.service.d/stand-ins.conf`, `[Service]\nExecStartPost=${load}\n`)
   // For the agent and the tasks that it or an operator starts.
   const variable = `AWS_ENDPOINT_URL=${endpoint}\n`
   put('/etc/systemd/system.conf.d/endpoint.conf', `[Manager]\nDefaultEnvironment=${variable}`)

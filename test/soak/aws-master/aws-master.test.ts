@@ -90,7 +90,6 @@ describe.skipIf(why)(`machines on AWS${why ? ` (${why})` : ''}`, () => {
       get(cluster.client(), `${path}/aws-cloud-controller-manager`),
     )
 
-    // Their images are on the internet, which test machines do not reach.
     expect(await get(cluster.client(), `/api/v1/nodes/${master()}`)).toMatchObject({
       metadata: {
         labels: {

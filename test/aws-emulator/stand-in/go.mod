@@ -1,0 +1,3 @@
+module holdfast.dev/test/stand-in
+
+go 1.26.0
