@@ -63,4 +63,6 @@ export interface OwnedClaim {
   /** `NAMESPACE/NAME`. */
   claim: string
   owners: readonly NamedObject[]
+  /** The transitive owners of the StatefulSet that it was created for. */
+  scaledBy?: readonly NamedObject[]
 }

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import * as recipe from '../../src/assets/recipe.ts'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { changeCluster } from '../../src/operations/cluster/change.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
@@ -7,19 +8,16 @@ import { readInputs } from '../../src/state/store/settings.ts'
 import { declared } from './charts/support.ts'
 import { declare, givePki, type TestOperation, testOperation } from './support.ts'
 
-vi.mock('../../src/assets/recipe.ts', async (original) => ({
-  ...(await original()),
-  obtain: () => Promise.reject(new Error('there is no Helm')),
-}))
-
 let setup: TestOperation
 beforeEach(async () => {
+  vi.spyOn(recipe, 'obtain').mockRejectedValue(new Error('there is no Helm'))
   setup = testOperation()
   await givePki(setup.operation)
 })
 afterEach(() => {
   setup.remove()
   vi.unstubAllEnvs()
+  vi.restoreAllMocks()
 })
 
 const web = { name: 'web', repository: 'https://charts.example.com', version: '1.2.3' }

@@ -22,7 +22,7 @@ interface Drain {
   claims: readonly OwnedClaim[] | Unknown
 }
 
-/** Objects are deleted from a cluster, except those that are also in `remaining`. `readOwnedClaims` gives `claims`. */
+/** Objects are deleted from a cluster, except those that are also in `remaining`. `readDependentClaims` gives `claims`. */
 interface ObjectDeletion {
   objects: readonly NamedObject[]
   remaining?: readonly NamedObject[]
@@ -192,6 +192,8 @@ export function dataFolders(podSpec: unknown): string[] {
 }
 
 const groupOf = ({ apiVersion = '' }: NamedObject): string => apiVersion.split('/').at(-2) ?? ''
+/** A CRD's group always has a dot. Of Kubernetes' own groups that do, none has workloads. */
+export const isCustom = (object: NamedObject): boolean => groupOf(object).includes('.')
 const typeOf = (object: NamedObject): string => `${groupOf(object)}/${object.kind}`
 const nameOf = ({ metadata }: NamedObject): string =>
   [metadata?.namespace, metadata?.name].filter(Boolean).join('/')
@@ -243,20 +245,19 @@ function byChanging(before: NamedObject, after: NamedObject, claims: ObjectDelet
   // Kubernetes deletes a released volume as soon as its policy allows it.
   const reclaims = (spec: unknown): boolean => valueAt(spec, ['persistentVolumeReclaimPolicy']) === 'Delete'
   if (typeOf(after) === '/PersistentVolume') return reclaims(gets) && !reclaims(had) ? byDeleting(before) : []
-  if (!groupOf(after).includes('.')) {
-    const replacesPods =
-      shrinks(had, gets) ||
-      JSON.stringify(valueAt(had, ['template'])) !== JSON.stringify(valueAt(gets, ['template']))
-    const ofPods =
-      'unknown' in claims ? [] : claims.filter(({ owners }) => owners.some(({ kind }) => kind === 'Pod'))
-    return [
-      ...(dropsClaims(before, after) ? removed : []),
-      ...(replacesPods ? ownedBy(ofPods, isBefore) : []),
-    ]
+  const dropped = dropsClaims(before, after) ? removed : []
+  if (isCustom(after)) {
+    if (dropped.length > 0 || !shrinks(had, gets)) return dropped
+    if ('unknown' in claims) return lossesOf('unknown', [claims.unknown])
+    // An operator may delete the PVCs of the replicas that it removes, or have its StatefulSet do that.
+    return claims.some(({ owners, scaledBy = [] }) => [...owners, ...scaledBy].some(isBefore)) ? removed : []
   }
-  // An operator may delete the PVCs of the replicas that it removes.
-  const owned = shrinks(had, gets) ? ownedBy(claims, isBefore) : []
-  return owned.some(({ kind }) => kind === 'claim') ? removed : owned
+  const replacesPods =
+    shrinks(had, gets) ||
+    JSON.stringify(valueAt(had, ['template'])) !== JSON.stringify(valueAt(gets, ['template']))
+  const ofPods =
+    'unknown' in claims ? [] : claims.filter(({ owners }) => owners.some(({ kind }) => kind === 'Pod'))
+  return [...dropped, ...(replacesPods ? ownedBy(ofPods, isBefore) : [])]
 }
 
 /** Whether a StatefulSet gives up ordinals, and deletes their PVCs. A policy that `after` omits may stay in force. */

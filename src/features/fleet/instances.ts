@@ -1,7 +1,7 @@
 import { mapLimit } from '../../base/pool.ts'
 import { describeLoss } from '../../core/plan/data-loss.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
-import { objectGetter, readOwnedClaims } from '../../kube/api/live-objects.ts'
+import { objectGetter, readDependentClaims } from '../../kube/api/live-objects.ts'
 import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
 import { valueAt } from '../../spec/value-at.ts'
 import type { Placement } from './decide.ts'
@@ -72,7 +72,7 @@ export async function whyInstanceStays(
   { name, disposableOn }: Pick<PlacedApp, 'name' | 'disposableOn'>,
 ): Promise<string | undefined> {
   if (disposableOn.includes(member)) return undefined
-  const claims = await readOwnedClaims(api)
+  const claims = await readDependentClaims(api)
   if ('unknown' in claims) return `its PVCs cannot be read: ${claims.unknown}`
   const isRemoved = (owner: object): boolean =>
     valueAt(owner, ['metadata', 'labels', marks.app]) === name &&

@@ -3,10 +3,17 @@ import type { Problem } from '../../base/errors.ts'
 import { mapLimit } from '../../base/pool.ts'
 import { isObject } from '../../base/shape.ts'
 import { lostData } from '../../core/plan/consent.ts'
-import { dataLoss, describeLoss, isSameObject, type Loss, titleOf } from '../../core/plan/data-loss.ts'
+import {
+  dataLoss,
+  describeLoss,
+  isCustom,
+  isSameObject,
+  type Loss,
+  titleOf,
+} from '../../core/plan/data-loss.ts'
 import type { NamedObject } from '../../core/stored-data.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
-import { namespacesWithClaims, objectGetter, readOwnedClaims } from '../../kube/api/live-objects.ts'
+import { namespacesWithClaims, objectGetter, readDependentClaims } from '../../kube/api/live-objects.ts'
 import { releaseId } from '../../spec/charts/types.ts'
 import { isNetworkPreset } from '../../spec/networking.ts'
 import { valueAt } from '../../spec/value-at.ts'
@@ -16,7 +23,8 @@ import { readRendered } from './releases.ts'
 
 /*
  * What Helm deletes. `uninstall` looks for the annotation `keep` in its stored manifest, and `upgrade` on the live
- * object. Source: pkg/action/resource_policy.go and pkg/kube/client.go in Helm.
+ * object. In a manifest, it reads the annotations of each document, and not those of a List's items.
+ * Source: pkg/action/resource_policy.go, pkg/kube/client.go and pkg/release/v1/util/manifest_sorter.go in Helm.
  */
 
 type Named = { namespace: string; name: string }
@@ -34,11 +42,11 @@ export async function removalLosses(api: KubeApi, release: Named): Promise<Probl
   const { namespace, name } = release
   const stored = await readRendered(api, release, 'newest')
   const hooks = hooksOf(stored, namespace, 'delete')
-  const listed = objectsIn(stored.manifest, namespace).filter((object) => !isKept(object))
+  const listed = objectsIn(stored.manifest, namespace, (document) => !isKept(document))
   const deleted = await liveOf(api, [...listed, ...hooks])
   const withClaims = await namespacesWithClaims(api)
   const losses = [
-    ...dataLoss({ objects: deleted, claims: await readOwnedClaims(api) }),
+    ...dataLoss({ objects: deleted, claims: await readDependentClaims(api) }),
     ...byFinalizers(deleted, withClaims),
     // Such a hook exists to delete things, and nothing shows which.
     ...(withClaims.size > 0 ? hooks.filter(runsPods).map(byHook) : []),
@@ -51,7 +59,7 @@ export async function removalLosses(api: KubeApi, release: Named): Promise<Probl
 
 /**
  * Warns of the data that an upgrade or installation deletes. An installation replaces the hooks of an earlier one.
- * Helm runs only if the release or its namespace has data.
+ * Helm runs only if the release has data, or the cluster has PVCs.
  * @throws HelmError if the chart cannot be rendered
  */
 export async function deployLosses(
@@ -64,26 +72,31 @@ export async function deployLosses(
   const stored = verb === 'upgrade' ? await readRendered(api, chart, 'deployed') : {}
   const before = objectsIn(stored.manifest, chart.namespace)
   const withClaims = await namespacesWithClaims(api)
-  const claims = withClaims.size > 0 ? await readOwnedClaims(api) : []
+  const claims = withClaims.size > 0 ? await readDependentClaims(api) : []
   const all = [...before, ...hooksOf(stored, chart.namespace, '')]
   const hasData =
-    [chart, ...all.map(({ metadata }) => metadata)].some((one) => withClaims.has(one?.namespace)) ||
+    withClaims.size > 0 ||
     dataLoss({ objects: all, claims }).length > 0 ||
     // A StatefulSet may get another retention policy.
     all.some(isStatefulSet)
   if (!hasData) return []
   const rendered = await (verb === 'upgrade' ? renderUpgrade : renderInstall)(context, resolved)
   const wanted = objectsIn(rendered.manifest, chart.namespace)
-  const remains = (object: NamedObject): boolean => wanted.some((other) => isSameObject(object, other))
   const hooks = hooksOf(rendered, chart.namespace, verb)
   const dropped = await liveOf(
     api,
-    before.filter((object) => !remains(object)),
+    before.filter((object) => !findIn(wanted, object)),
   )
   const deleted = [...dropped.filter((object) => !isKept(object)), ...(await liveOf(api, hooks))]
-  const sets = await liveOf(api, wanted.filter(isStatefulSet))
-  const staying = [...before.filter((object) => remains(object) && !isStatefulSet(object)), ...sets]
-  const remaining = wanted.map((object) => withLiveReplicas(object, before, sets))
+  // Helm reverts changes that were made with kubectl or by an autoscaler. Reverting a bound volume deletes nothing.
+  const changed = (await liveOf(api, wanted.filter(controlsData))).filter(
+    (object) => valueAt(object, ['status', 'phase']) !== 'Bound',
+  )
+  const staying = [...before.filter((one) => findIn(wanted, one) && !findIn(changed, one)), ...changed]
+  const remaining = wanted.map((object) => {
+    const live = findIn(changed, object)
+    return live ? (applied(live, findIn(before, object), object) as NamedObject) : object
+  })
   const lost = describeLoss([
     ...dataLoss({ objects: [...staying, ...deleted], remaining, claims }),
     ...byFinalizers(deleted, withClaims),
@@ -96,28 +109,30 @@ export async function deployLosses(
   return [lostData(chart.path, `${doing} ${releaseId(chart)} deletes ${lost}`, remedy)]
 }
 
-/** Helm reverts replicas that were added with kubectl or by an autoscaler, but only if the chart sets `replicas`. */
-function withLiveReplicas(
-  object: NamedObject,
-  before: readonly NamedObject[],
-  live: readonly NamedObject[],
-): NamedObject {
-  const replicasIn = (some: readonly NamedObject[]): unknown =>
-    valueAt(
-      some.find((one) => isSameObject(object, one)),
-      ['spec', 'replicas'],
-    ) ?? undefined
-  if (!isStatefulSet(object) || (replicasIn([object]) ?? replicasIn(before)) !== undefined) return object
-  const spec = { ...(valueAt(object, ['spec']) as object), replicas: replicasIn(live) }
-  return { ...object, spec } as NamedObject
+const controlsData = (object: NamedObject): boolean =>
+  isStatefulSet(object) || object.kind === 'PersistentVolume' || isCustom(object)
+
+const findIn = (objects: readonly NamedObject[], object: NamedObject): NamedObject | undefined =>
+  objects.find((one) => isSameObject(object, one))
+
+/** A live value after server-side apply, which only changes the fields that the chart sets, or has stopped setting. */
+function applied(live: unknown, stored: unknown, wanted: unknown): unknown {
+  const at = (key: string | number): unknown =>
+    applied(valueAt(live, [key]), valueAt(stored, [key]), valueAt(wanted, [key]))
+  if (Array.isArray(wanted)) return wanted.map((_, index) => at(index))
+  if (isObject(wanted) && isObject(live))
+    return Object.fromEntries(Object.keys({ ...live, ...wanted }).map((key) => [key, at(key)]))
+  return wanted ?? ((stored ?? undefined) === undefined ? live : undefined)
 }
 
 /** Helm deletes a hook's object before or after it runs, unless it is a CRD. */
-const hooksOf = ({ hooks }: Rendered, namespace: string, verb: string): NamedObject[] =>
-  (hooks ?? [])
-    .flatMap(({ manifest }) => objectsIn(manifest, namespace))
-    .filter(({ metadata }) => metadata?.annotations?.['helm.sh/hook']?.includes(`-${verb}`))
+function hooksOf({ hooks }: Rendered, namespace: string, verb: string): NamedObject[] {
+  const runs = ({ metadata }: NamedObject): boolean =>
+    String(metadata?.annotations?.['helm.sh/hook']).toLowerCase().includes(`-${verb}`)
+  return (hooks ?? [])
+    .flatMap(({ manifest }) => objectsIn(manifest, namespace, runs))
     .filter(({ kind }) => kind !== 'CustomResourceDefinition')
+}
 
 const runsPods = ({ kind }: NamedObject): boolean => kind === 'Job' || kind === 'Pod'
 
@@ -130,7 +145,7 @@ const byHook = (hook: NamedObject): Loss => ({ kind: 'hook', name: titleOf(hook)
 /** An operator's finalizer may delete PVCs that its resource does not own. */
 const byFinalizers = (deleted: readonly NamedObject[], withClaims: ReadonlySet<unknown>): Loss[] =>
   deleted
-    .filter(({ apiVersion = '' }) => /\..*\//.test(apiVersion) && !apiVersion.includes('.k8s.io/'))
+    .filter((object) => isCustom(object) && !object.apiVersion?.includes('.k8s.io/'))
     .filter((object) => valueAt(object, ['metadata', 'finalizers', 0]) !== undefined)
     .filter(({ metadata }) =>
       metadata?.namespace ? withClaims.has(metadata.namespace) : withClaims.size > 0,
@@ -144,7 +159,11 @@ async function liveOf(api: KubeApi, objects: readonly NamedObject[]): Promise<Na
 }
 
 /** Helm has accepted this text, so an error from our parser is no reason to skip an object. */
-function objectsIn(manifest: string | undefined, namespace: string): NamedObject[] {
+function objectsIn(
+  manifest: string | undefined,
+  namespace: string,
+  includes: (document: NamedObject) => boolean = () => true,
+): NamedObject[] {
   const flatten = (value: unknown): NamedObject[] => {
     if (!isObject(value)) return []
     if (String(value['kind']).endsWith('List') && Array.isArray(value['items']))
@@ -153,5 +172,9 @@ function objectsIn(manifest: string | undefined, namespace: string): NamedObject
     return [{ ...value, metadata: { ...metadata, namespace: metadata?.namespace || namespace } }]
   }
   const documents = parseAllDocuments(manifest ?? '', { uniqueKeys: false, merge: true, logLevel: 'silent' })
-  return documents.flatMap((document) => flatten(document.toJS({ maxAliasCount: -1 })))
+  return documents
+    .map((document): unknown => document.toJS({ maxAliasCount: -1 }))
+    .filter(isObject)
+    .filter(includes)
+    .flatMap(flatten)
 }

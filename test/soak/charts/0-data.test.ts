@@ -103,6 +103,16 @@ test('an annotation that was added by hand does not protect a claim from a remov
   expect(await exists('by-hand')).toBe(false)
 })
 
+test('the annotation does not protect an item of a List from a removal', async () => {
+  await install(chart('listed', { apiVersion: 'v1', kind: 'List', items: [claim('listed', keep)] }))
+
+  await declare()
+
+  await mustRefuse()
+  await applyCluster({ ...operation, deletesData: true }, 'try')
+  expect(await exists('listed')).toBe(false)
+})
+
 test('an upgrade that drops a claim or a CRD needs consent', async () => {
   await install(chart('drops', configMap('drops'), claim('dropped'), claim('stays'), crd('Order')))
 

@@ -3,7 +3,7 @@ import { asStep, type Progress, warn } from '../../../base/events.ts'
 import { lostData, refuseLosses } from '../../../core/plan/consent.ts'
 import { dataLoss, describeLoss, type Loss } from '../../../core/plan/data-loss.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
-import { namespacesWithClaims, objectGetter, readOwnedClaims } from '../../../kube/api/live-objects.ts'
+import { namespacesWithClaims, objectGetter, readDependentClaims } from '../../../kube/api/live-objects.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { keys } from '../../../state/store/keys.ts'
@@ -61,7 +61,7 @@ async function dataOn(api: KubeApi, app: App): Promise<Loss[]> {
   const live = await Promise.all(named.map(objectGetter(api)))
   const withClaims = await namespacesWithClaims(api)
   const objects = live.filter((one) => one !== undefined)
-  return dataLoss({ objects, claims: await readOwnedClaims(api) }).filter(
+  return dataLoss({ objects, claims: await readDependentClaims(api) }).filter(
     ({ kind, name }) => kind !== 'namespace' || withClaims.has(name),
   )
 }

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { messageOf } from '../../../base/errors.ts'
 import { isKubeReason, type KubeApi, kubeApi } from '../../../kube/api/api.ts'
-import { objectGetter, readOwnedClaims } from '../../../kube/api/live-objects.ts'
+import { objectGetter, readDependentClaims } from '../../../kube/api/live-objects.ts'
 import { type PlacedApp, placedApps, type Registered, registeredMembers } from '../engine-api.ts'
 import { hubPrograms, versionOf } from '../hub-objects.ts'
 import { type AppInstance, observeInstance, whyDrifted, withMissingObjects } from '../instances.ts'
@@ -87,7 +87,7 @@ async function ownedClaimsOn(
 ): Promise<AppLocations['claims']> {
   const found = [...reached]
     .filter(([name]) => members.includes(name))
-    .map(async ([name, { api }]) => [name, apps.length > 0 ? await readOwnedClaims(api) : []] as const)
+    .map(async ([name, { api }]) => [name, apps.length > 0 ? await readDependentClaims(api) : []] as const)
   return new Map(await Promise.all(found))
 }
 
