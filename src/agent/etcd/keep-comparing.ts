@@ -11,6 +11,8 @@ export const firstComparisonMs = 2 * 60_000
 export const comparisonTickMs = 60_000
 /** A comparison makes the members read all their keys. */
 const everyMs = 30 * 60_000
+/** A member applies no writes while it hashes, so a repetition waits this many times as long as the last round took. */
+const restFactor = 30
 
 export interface Voter {
   name: string
@@ -34,15 +36,18 @@ export function dataComparer(
   return {
     async tick(voters) {
       if (now() < dueMs) return
+      const beganMs = now()
+      let isSettled = false
       try {
         const difference = await findDifference(await voters())
         reportWaiting(dataPart(etcd), difference)
         reportWaiting(comparingPart(etcd), undefined)
-        if (!difference) dueMs = now() + everyMs
+        isSettled = !difference
       } catch (error) {
         // Other parts report unreachable members, so this fails no check.
         reportWaiting(comparingPart(etcd), messageOf(error))
       }
+      dueMs = now() + (isSettled ? everyMs : Math.min(everyMs, restFactor * (now() - beganMs)))
     },
     forget() {
       dueMs = 0

@@ -101,3 +101,24 @@ test('an agent compares every half hour, and keeps reporting a mismatch until it
   expect(await after(1, undefined)).toEqual([differs, 'timed out'])
   expect(await after(1, 1)).toEqual([undefined, undefined])
 })
+
+test.each([
+  ['a mismatch', 2],
+  ['a timeout', undefined],
+])('after %s, a database that is slow to hash is not hashed every minute', async (_, hashOfC) => {
+  let [nowMs, hashingMs] = [0, 0]
+  const slow = (client: ReturnType<typeof clientWith>) => ({
+    ...client,
+    hashKv() {
+      nowMs += 10_000
+      hashingMs += 10_000
+      return client.hashKv()
+    },
+  })
+  const voters = [1, 1, hashOfC].map((hash, at) => ({ name: 'abc'[at], client: slow(clientWith(hash)) }))
+  const comparer = dataComparer('main', { reportWaiting() {} }, () => nowMs)
+
+  for (; nowMs < 3_600_000; nowMs += 60_000) await comparer.tick(async () => voters as never)
+
+  expect(hashingMs).toBe(4 * 30_000)
+})
