@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { createSecureContext, type SecureContext } from 'node:tls'
+import { createSecureContext } from 'node:tls'
 import { gate } from '../../../../agent/actions/gate.ts'
 import { runInTransientUnit } from '../../../../agent/duties/keep-backups.ts'
 import { readEtcdClientPki } from '../../../../agent/etcd/client-pki.ts'
@@ -21,7 +21,8 @@ import { readMemory, remember } from '../master/data-disk.ts'
 import { lockHolder, ownPause, uptimeMs } from '../master/own-state.ts'
 import { keptManifests, ownManifests, readSpareManifests } from '../master/static-pods.ts'
 import type { HealingHost } from './healing-host.ts'
-import { portHolder, testLink } from './links.ts'
+import { linkTester } from './link-tester.ts'
+import { portHolder } from './links.ts'
 import { ownReporter, testDisk } from './own-report.ts'
 import type { Probe } from './pool.ts'
 
@@ -34,18 +35,13 @@ export function thisHost(
   zone: string | undefined,
 ): Omit<HealingHost, 'catchUp'> {
   const own = pool.filter(({ name }) => name === self)
-  let tls: { cert: string; context: SecureContext } | undefined
   return {
     nowMs: () => performance.now(),
     uptimeMs,
     isDrilled: async () => (await lockHolder()) === 'drill',
     pause: ownPause,
     probe: prober(self, pool),
-    async testLink(address) {
-      const pki = await readEtcdClientPki()
-      if (tls?.cert !== pki.cert) tls = { cert: pki.cert, context: createSecureContext(pki) }
-      return testLink(address, etcdPorts, tls.context)
-    },
+    testLink: linkTester(),
     testDisk,
     // kubeadm's etcd also needs its client port on loopback.
     listen: portHolder([
