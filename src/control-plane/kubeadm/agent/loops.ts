@@ -24,6 +24,8 @@ import { repairDuty } from '../../../state/store/heartbeats.ts'
 import { statusFile } from '../host/paths.ts'
 import type { AgentSettings } from '../host/settings.ts'
 import { backUpIfDue } from './backups/schedule.ts'
+import { ownDependencies } from './fencing/fencing.ts'
+import { restoreFencedHosts } from './fencing/fencing-undo.ts'
 import { apiPortKeeper } from './healing/api-port.ts'
 import { poolTasks } from './healing/pool-tasks.ts'
 import { keepCrossSigned } from './keys/key-history.ts'
@@ -31,7 +33,7 @@ import { keepAdminRole, keepKubeletCertificate } from './keys/lost-access.ts'
 import { datedCertificates } from './keys/renewal.ts'
 import { stopPublisher } from './master/components.ts'
 import { readMemory, remember } from './master/data-disk.ts'
-import { isLeader, isVoter, keepEtcdTools, ownMember, roleInEtcd } from './master/etcd.ts'
+import { isLeader, isVoter, keepEtcdTools, ownKeys, ownMember, roleInEtcd } from './master/etcd.ts'
 import { keepEtcdManifest } from './master/etcd-guard.ts'
 import { installedKeeper } from './master/installed.ts'
 import { livenessKeeper, probeEveryMs } from './master/liveness.ts'
@@ -84,6 +86,7 @@ export function listLoops(
     ['cross-signed certificates', 2_000, hasKeys && keepCrossSigned],
     [catchUpPart, 10_000, !pool && settings.spec && (() => catchUpAlone(catchUp, settings))],
     ['power control', 5_000, pool?.controlPower],
+    ['fenced hosts', 15_000, isMaster && !pool && leaderRestorer()],
     [repairDuty, () => sleep(pool?.healer.pauseMs()), pool?.heal],
     ['role', 2_000, pool?.followRole],
 
@@ -126,6 +129,11 @@ function leaderSpaceKeeper(node: string, { spec }: ClusterSpec): () => Promise<v
     const clients = leads ? urls.map((url) => etcdClient({ ...tls, endpoints: [url] })) : []
     await keep(clients, { quotaBytes: quotaIn(ownManifests()), autoDefrag: spec.etcd.autoDefrag })
   }
+}
+
+function leaderRestorer(): () => Promise<void> {
+  const dependencies = ownDependencies()
+  return async () => ((await isLeader()) ? restoreFencedHosts(ownKeys, dependencies) : undefined)
 }
 
 function leaderComparer(): () => Promise<void> {

@@ -47,6 +47,9 @@ export async function markStopped(api: KubeApi, name: string, stopped: boolean):
   await api.patch(nodePath(name), { metadata: { annotations: { [stoppedMark]: stopped ? 'true' : null } } })
 }
 
+export const readPowerNode = async (api: KubeApi, name: string): Promise<PowerNode> =>
+  summaryOf(await api.get<Node>(nodePath(name)))
+
 /** Holds only one full Node in memory at a time. */
 export async function listPowerNodes(api: KubeApi): Promise<PowerNode[]> {
   const nodes: PowerNode[] = []

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { restoreFencedHosts } from '../../../../src/control-plane/kubeadm/agent/fencing/fencing-undo.ts'
 import { powerCycleProblems } from '../../../../src/control-plane/kubeadm/preflight/power-cycles.ts'
 import { clusterWithDefaults } from '../../../../src/spec/defaults.ts'
 import { writeCluster } from '../../../../src/spec/write.ts'
@@ -48,4 +49,30 @@ test.each([
   )
 
   expect(problems).toMatchObject(refused.map((path) => ({ severity: 'error', path })))
+})
+
+test('without healing, a fenced host loses only the taint that Holdfast added, once it reports', async () => {
+  const taint = (value: string) => ({ key: 'node.kubernetes.io/out-of-service', value, effect: 'NoExecute' })
+  const nodeWith = (name: string, status: string, value: string) => ({
+    metadata: { name },
+    spec: { taints: [taint(value)] },
+    status: { conditions: [{ type: 'Ready', status }] },
+  })
+  const nodes = [
+    nodeWith('back', 'True', 'holdfast'),
+    nodeWith('away', 'Unknown', 'holdfast'),
+    nodeWith('theirs', 'True', 'nodeshutdown'),
+  ]
+  const at = (path: string) => nodes.find(({ metadata }) => path.endsWith(`/${metadata.name}`))
+  const api = {
+    get: async (path: string) => at(path) ?? Promise.reject(new Error('not found')),
+    patch: async (path: string, { spec }) => Object.assign(at(path), { spec }),
+  }
+  const entry = { phase: 'started', restarts: 1 }
+  const hosts = { deleted: entry, back: entry, away: entry, theirs: entry }
+  const etcd = { get: async () => ({ value: JSON.stringify({ version: 1, writer: 'm1', hosts }) }) }
+
+  await restoreFencedHosts(etcd as never, { api: async () => api, recordEvent() {} } as never)
+
+  expect(nodes.map(({ spec }) => spec.taints.length)).toEqual([0, 1, 1])
 })

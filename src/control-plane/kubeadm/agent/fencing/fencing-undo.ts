@@ -4,7 +4,7 @@ import { mayBeOff } from '../../../../core/healing/power.ts'
 import { fenceTimeoutMs } from '../../../../core/healing/power-watch.ts'
 import type { EtcdClient } from '../../../../kube/etcd/client.ts'
 import { switchPower } from '../../fencing/fence-agent.ts'
-import { listPowerNodes } from '../../fencing/nodes.ts'
+import { listPowerNodes, type PowerNode, readPowerNode } from '../../fencing/nodes.ts'
 import { powerKey, powerRecordFormat } from '../../fencing/record.ts'
 import type { AgentSettings } from '../../host/settings.ts'
 import { changeTaint, ownDependencies, type PowerDependencies } from './fencing.ts'
@@ -48,10 +48,7 @@ export function powerUndoer(
     const nodes = await api()
       .then(listPowerNodes)
       .catch(() => [])
-    for (const { name, node: state, taint } of nodes)
-      if (state === 'reporting' && taint === 'ours')
-        notes.push(...(await changeTaint(dependencies, name, false)))
-    return notes
+    return [...notes, ...(await restoreReporting(dependencies, nodes))]
   }
 
   return async (isLeaderless) => {
@@ -59,4 +56,34 @@ export function powerUndoer(
     else if (nowMs() - last.atMs >= fenceTimeoutMs) last = { notes: await undo(), atMs: nowMs() }
     return last.notes
   }
+}
+
+async function restoreReporting(
+  dependencies: PowerDependencies,
+  nodes: readonly PowerNode[],
+): Promise<HealingNote[]> {
+  const notes: HealingNote[] = []
+  for (const { name, node, taint } of nodes)
+    if (node === 'reporting' && taint === 'ours')
+      notes.push(...(await changeTaint(dependencies, name, false)))
+  return notes
+}
+
+/**
+ * Removes Holdfast's taint from fenced hosts that come back after healing was disabled. A host is recorded before it is
+ * tainted, so no other Node is read.
+ * @throws Error if a taint could not be removed
+ * @action fence-host
+ */
+export async function restoreFencedHosts(
+  etcd: Pick<EtcdClient, 'get'>,
+  dependencies: PowerDependencies = ownDependencies(),
+): Promise<void> {
+  // Other parts report an etcd member or an apiserver that is down.
+  const stored = await etcd.get(powerKey).catch(() => undefined)
+  const names = Object.keys(stored ? powerRecordFormat.parse(stored.value, powerKey).hosts : {})
+  const read = async (name: string): Promise<PowerNode> => readPowerNode(await dependencies.api(), name)
+  const nodes = await Promise.all(names.map((name) => read(name).catch(() => [])))
+  const notes = await restoreReporting(dependencies, nodes.flat())
+  if (notes.length > 0) throw new Error(notes.map(({ host, text }) => `${host}: ${text}`).join('; '))
 }
