@@ -36,25 +36,31 @@ export function balancerBackends(member: string, { status }: Service, kind: Flee
 /** Any node forwards a connection, unless `externalTrafficPolicy` is `Local`. */
 const maxNodes = { any: 5, local: 64 }
 
-/** Masters come first, because they change least often. */
+/**
+ * Masters come first, because they change least often.
+ * @param pool the declared masters and spares. All of them are used, so that a failover changes no backend.
+ */
 export function nodeBackends(
   member: string,
   { spec }: Service,
   wanted: number,
   nodes: readonly Node[],
+  pool: readonly string[] = [],
 ): Backend[] {
   const port = spec?.ports?.find(
     ({ port, protocol = 'TCP' }) => port === wanted && protocol === 'TCP',
   )?.nodePort
   if (!port) return []
-  const rank = ({ metadata }: Node): string =>
-    `${metadata?.labels?.['node-role.kubernetes.io/control-plane'] === undefined ? 1 : 0}${metadata?.name}`
+  const isFirst = ({ metadata }: Node): boolean =>
+    pool.includes(metadata?.name ?? '') ||
+    metadata?.labels?.['node-role.kubernetes.io/control-plane'] !== undefined
+  const rank = (node: Node): string => `${isFirst(node) ? 0 : 1}${node.metadata?.name}`
   return nodes
     .toSorted((one, other) => (rank(one) < rank(other) ? -1 : 1))
     .flatMap(
       ({ status }) =>
         status?.addresses?.find(({ type, address }) => type === 'InternalIP' && isIPv4(address)) ?? [],
     )
-    .slice(0, spec?.externalTrafficPolicy === 'Local' ? maxNodes.local : maxNodes.any)
+    .slice(0, spec?.externalTrafficPolicy === 'Local' ? maxNodes.local : Math.max(maxNodes.any, pool.length))
     .map(({ address }) => ({ member, address, port }))
 }

@@ -132,3 +132,28 @@ export function planFleet(
   }
   return { steps, problems }
 }
+
+/**
+ * Only a member itself knows its address for a Service. If it is down when that address is needed, the hub could later
+ * move the application there, out of the load balancer's reach. A drained member gets its address when it is undrained.
+ */
+export function unroutableProblems(
+  wanted: DeclaredFleet,
+  former: DeclaredFleet,
+  { silent, registered }: Pick<ObservedFleet, 'silent' | 'registered'>,
+): Problem[] {
+  const routesTo = ({ apps, drained }: DeclaredFleet, member: string): string[] =>
+    (drained.includes(member) ? [] : apps).flatMap(({ exposed }) =>
+      exposed.map(({ namespace, service, port }) => `${namespace}/${service}:${port}`),
+    )
+  const down = wanted.members.filter((one) => silent.has(one) && registered.some(({ name }) => name === one))
+  return down.flatMap((member) => {
+    const added = routesTo(wanted, member).filter((one) => !routesTo(former, member).includes(one))
+    if (added.length === 0) return []
+    const remedy = former.drained.includes(member)
+      ? 'Undrain it once it is back online.'
+      : `Wait until it is back online, or run \`holdfast fleet drain ${wanted.name} ${member}\` first.`
+    const message = `it is unreachable, so the load balancer cannot route ${andList(added)} to it`
+    return error(`member ${member}`, message, remedy)
+  })
+}

@@ -16,6 +16,7 @@ export interface FleetTraits {
   doors: readonly FleetBalancerKind[]
   /** Empty unless they are existing hosts. A spare may have replaced one. */
   declaredMasters: readonly HostSpec[]
+  declaredSpares: readonly HostSpec[]
   /** The control plane endpoint of those masters, which survives the loss of one. */
   sharedAddress?: string
 }
@@ -26,6 +27,7 @@ export const externalTraits: FleetTraits = {
   hasEgress: true,
   doors: ['loopback', 'address', 'dns'],
   declaredMasters: [],
+  declaredSpares: [],
 }
 
 /** Pure. */
@@ -37,6 +39,29 @@ export function fleetTraits(spec: ClusterSpec['spec']): FleetTraits {
     hasEgress: !isLocal || egress === 'nat',
     doors: spec.cloud === 'aws' ? ['dns'] : spec.cloud === 'hosts' ? ['loopback', 'address'] : ['loopback'],
     declaredMasters: mastersAmong(hosts),
+    declaredSpares: hosts.filter(({ role }) => role === 'spare'),
     sharedAddress: sharedAddress(balancer, hosts),
   }
+}
+
+/** The hosts that can be masters. No failover changes them. */
+export const declaredPool = (traits: FleetTraits | undefined): HostSpec[] =>
+  traits ? [...traits.declaredMasters, ...traits.declaredSpares] : []
+
+/**
+ * The hosts that may hold a fleet's VIP, best first: two masters of each member, and the spares that can replace them.
+ * The members take turns. Pure.
+ */
+export function vipCandidates(
+  members: readonly string[],
+  traits: ReadonlyMap<string, FleetTraits>,
+): { member: string; host: HostSpec }[] {
+  const ranked = members.flatMap((member) => {
+    const { declaredMasters = [], declaredSpares = [] } = traits.get(member) ?? {}
+    return [
+      ...declaredMasters.slice(0, 2).map((host, rank) => ({ member, host, rank })),
+      ...declaredSpares.map((host, at) => ({ member, host, rank: 2 + at })),
+    ]
+  })
+  return ranked.sort((one, other) => one.rank - other.rank).map(({ member, host }) => ({ member, host }))
 }

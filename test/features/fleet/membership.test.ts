@@ -7,7 +7,7 @@ import { expose } from '../../../src/features/fleet/expose.ts'
 import { externalConnection, externalMember } from '../../../src/features/fleet/external-access.ts'
 import { takeOver, whyDrifted } from '../../../src/features/fleet/instances.ts'
 import { externalProblems, membershipProblems } from '../../../src/features/fleet/membership.ts'
-import { externalTraits, fleetTraits } from '../../../src/features/fleet/traits.ts'
+import { externalTraits, fleetTraits, vipCandidates } from '../../../src/features/fleet/traits.ts'
 import { appObjects } from './app.ts'
 
 const masters = ['a', 'b', 'c'].map((name) => ({ name, address: name, role: 'master' }))
@@ -213,4 +213,36 @@ describe('an external member', () => {
 
     expect(externalProblems(fleet, endpoints)).toHaveLength(count)
   })
+})
+
+test('a failover changes no backend, and every host that can be a master is one', () => {
+  const pool = [...'345678']
+  const backendsWith = (masters: string) => {
+    const nodes = [...'012345678'].map((name) => ({
+      metadata: {
+        name,
+        labels: masters.includes(name) ? { 'node-role.kubernetes.io/control-plane': '' } : {},
+      },
+      status: { addresses: [{ type: 'InternalIP', address: `10.0.0.${name}` }] },
+    }))
+    const service = { spec: { ports: [{ port: 80, nodePort: 30_002 }] } }
+    return nodeBackends('east', service, 80, nodes, pool).map(({ address }) => address.at(-1))
+  }
+
+  expect([backendsWith('345'), backendsWith('678')]).toEqual([pool, pool])
+})
+
+test('spares may hold the virtual IP too, after two masters of each member', () => {
+  const traitsWith = (member: string, roles: string) => {
+    const hosts = roles.split(' ').map((role, at) => ({ name: `${member}${at}`, address: '10.0.0.1', role }))
+    return [member, fleetTraits({ cloud: 'hosts', hosts } as never)] as const
+  }
+  const traits = new Map([
+    traitsWith('e', 'spare master master master node spare'),
+    traitsWith('w', 'master master master spare'),
+  ])
+
+  const names = vipCandidates(['e', 'external', 'w'], traits).map(({ host }) => host.name)
+
+  expect(names).toEqual(['e1', 'w0', 'e2', 'w1', 'e0', 'w3', 'e5'])
 })

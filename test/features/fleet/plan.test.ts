@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { appOnHub } from '../../../src/features/fleet/hub-objects.ts'
-import { fleetProblems, planFleet } from '../../../src/features/fleet/plan.ts'
+import { fleetProblems, planFleet, unroutableProblems } from '../../../src/features/fleet/plan.ts'
 import { appStatus, fleetMargin } from '../../../src/features/fleet/status.ts'
 import { appObjects } from './app.ts'
 
@@ -109,4 +109,26 @@ test('a restored hub is emptied first, and a deleted workload is applied again',
 
   expect(stepsOf({}, empty).slice(0, 3)).toEqual(['reset-hub hub', 'prepare-hub hub', 'register-member a'])
   expect(stepsOf({}, { drifted: new Map([['web', 'it is missing']]) })).toEqual(['apply-app web'])
+})
+
+const exposing = (...ports: number[]) => ({
+  apps: [
+    { ...app, exposed: ports.map((port) => ({ namespace: 'web', service: 'web', port, frontPort: port })) },
+  ],
+})
+
+test.each([
+  ['exposing a Service', {}, exposing(80), ['member b']],
+  ['exposing another port', exposing(80), exposing(80, 443), ['member b']],
+  ['undraining it', { ...exposing(80), drained: ['b'] }, exposing(80), ['member b']],
+  ['a new version', exposing(80), exposing(80), []],
+  ['exposing a Service after a drain', { drained: ['b'] }, { ...exposing(80), drained: ['b'] }, []],
+  ['undraining it in a fleet without addresses', { drained: ['b'] }, {}, []],
+  ['removing it', {}, { ...exposing(80), members: ['a'] }, []],
+])('while a member is down, %s is refused only if it would get no traffic', (_, former, wanted, refused) => {
+  const observed = { registered, silent: new Map([['b', 'timed out']]) }
+
+  const problems = unroutableProblems({ ...fleet, ...wanted }, { ...fleet, ...former }, observed)
+
+  expect(problems).toMatchObject(refused.map((path) => ({ severity: 'error', path })))
 })

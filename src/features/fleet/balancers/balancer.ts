@@ -5,6 +5,7 @@ import type { Operation } from '../../../operations/operation.ts'
 import { balancerBackends, balancerKindOf, nodeBackends } from '../addresses.ts'
 import type { Session } from '../operations/session.ts'
 import type { DeclaredFleet, Exposed } from '../records.ts'
+import { declaredPool } from '../traits.ts'
 
 /** The fleet load balancer: one address per exposed Service. It routes to every member, so it works without the hub. */
 export interface FleetBalancer {
@@ -51,7 +52,8 @@ export function backendsFinder(
     const balanced = kind === 'address' ? [] : balancerBackends(member, service, kind)
     if (balanced.length > 0 || kind === 'dns' || traits.get(member)?.isLocal) return balanced
     if (!nodes.has(member)) nodes.set(member, (await api.list<Node>('/api/v1/nodes')).items)
-    return nodeBackends(member, service, port, nodes.get(member) ?? [])
+    const pool = declaredPool(traits.get(member)).map((host) => host.name)
+    return nodeBackends(member, service, port, nodes.get(member) ?? [], pool)
   }
 }
 

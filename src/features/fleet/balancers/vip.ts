@@ -25,6 +25,7 @@ import { keys } from '../../../state/store/keys.ts'
 import { readRecord } from '../../../state/store/store.ts'
 import { readTraits } from '../operations/session.ts'
 import type { DeclaredFleet } from '../records.ts'
+import { vipCandidates } from '../traits.ts'
 import { desiredFrontends, exposedOf, type FleetBalancer } from './balancer.ts'
 
 /** The keepalived priorities allow for this many hosts. */
@@ -59,20 +60,14 @@ const asRecorded = (some: readonly Visited[]): VipHost[] =>
   some.map(({ member, host, own, leftAt }) => ({ member, host, own, leftAt }))
 
 /**
- * Observes each member's first two declared masters, if they are in the VIP's subnet. An unreachable host keeps its record.
+ * Observes each member's first two declared masters and its spares, if they are in the VIP's subnet. An unreachable host keeps its record.
  * @param isQuick hosts that were removed while they were down are neither contacted nor forgotten
  */
 async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = false) {
   const key = keys.frontDoor(fleet.name)
   const recorded = (await readRecord(operation.store, key, recordFormat)) ?? { keepers: [], doors: [] }
   const traits = await readTraits(operation, [fleet])
-  const candidates = [0, 1]
-    .flatMap((at) =>
-      fleet.members.flatMap((member) =>
-        (traits.get(member)?.declaredMasters.slice(at, at + 1) ?? []).map((host) => ({ member, host })),
-      ),
-    )
-    .slice(0, maxHosts)
+  const candidates = vipCandidates(fleet.members, traits).slice(0, maxHosts)
   const visit = async ({ member, host, leftAt }: Omit<VipHost, 'own'>): Promise<Visited> => {
     const ssh = connectTo(host, operation)
     const observed =
@@ -100,7 +95,7 @@ async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = 
 
 const namesOf = (some: readonly VipHost[]): string => andList(some.map(({ host }) => host.name))
 
-/** HAProxy and keepalived on the member clusters' masters. It routes to their node ports. */
+/** HAProxy and keepalived on the member clusters' masters and spares. It routes to their node ports. */
 export const vipBalancer: FleetBalancer = {
   async check({ operation }, fleet) {
     const { recorded, usable } = await visitHosts(operation, fleet)

@@ -8,7 +8,7 @@ import { dryRun } from '../dry-run.ts'
 import { copyToHub } from '../hub-records.ts'
 import { externalProblems, type Identity, membershipProblems } from '../membership.ts'
 import { type Consent, pinApps } from '../pins.ts'
-import { type FleetStep, fleetProblems, planFleet } from '../plan.ts'
+import { type FleetStep, fleetProblems, planFleet, unroutableProblems } from '../plan.ts'
 import { type DeclaredFleet, fleetNames, readFleet, tryReadFleet, writeFleet } from '../records.ts'
 import { actOnFleet } from './act.ts'
 import { balancerProblems, closeFleetBalancer } from './balancer.ts'
@@ -59,12 +59,14 @@ export async function changeFleet(
     return withSession(operation, [declared, before], async (session) => {
       const observed = await observeAppLocations(session, before, declared)
       const { fleet: wanted, problems: losses } = pinApps(before, declared, observed, asked.consent ?? {})
-      const { steps, problems } = planFleet(wanted, await observeFleet(session, wanted))
+      const present = await observeFleet(session, wanted)
+      const { steps, problems } = planFleet(wanted, present)
       const hasOtherBalancer = former?.address !== wanted.address || former?.dns?.zone !== wanted.dns?.zone
       const exposesMore = exposedOf(wanted).some((one) => !former || !exposedOf(former).includes(one))
       problems.push(
         ...warnings,
         ...losses,
+        ...unroutableProblems(wanted, before, present),
         ...externalProblems(wanted, await identitiesOf(session, wanted)),
         ...(await balancerProblems(session, wanted, hasOtherBalancer || exposesMore)),
         ...(await siteProblems(session, wanted, former)),
