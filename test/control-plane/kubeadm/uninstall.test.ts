@@ -38,3 +38,38 @@ process.stdout.write(JSON.stringify(found))`)
     ['removed', [false, false, false], ''],
   ])
 })
+
+/** Before 1.30, kubeadm unmounts in the order of mounting, and ignores failures. */
+const oldKubeadm = `#!/bin/sh
+findmnt -ln -o TARGET | grep "^$(realpath /var/lib/kubelet)/" | while read -r path; do umount "$path"; done
+rm -rf /var/lib/kubelet/* || :`
+
+test.runIf(isPossible)('a reset deletes nothing on a volume that is still mounted', async () => {
+  const found = await runOnEmptyHost(`import * as fs from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { resetNode } from ${source('control-plane/kubeadm/steps/remove-host.ts')}
+import { localHost } from ${source('base/exec/local.ts')}
+import { writeDurably } from ${source('base/system/files.ts')}
+await writeDurably('/usr/local/sbin/kubeadm', ${JSON.stringify(oldKubeadm)}, 0o755)
+await writeDurably('/var/lib/elsewhere/config.yaml', '')
+fs.symlinkSync('elsewhere', '/var/lib/kubelet')
+const volume = '/var/lib/kubelet/pods/a/my volume'
+for (const path of [volume, volume + '/nested']) {
+  fs.mkdirSync(path, { recursive: true })
+  await writeDurably('/run/storage/data', '')
+  execFileSync('mount', ['--bind', '/run/storage', path])
+}
+const reset = async () => [
+  await resetNode(localHost(), '10.96.0.0/12').then(() => 'done', (error) => error.message),
+  ...['/run/storage/data', '/var/lib/kubelet/config.yaml'].map((path) => fs.existsSync(path)),
+]
+const busy = fs.openSync(volume + '/nested/data')
+const first = await reset()
+fs.closeSync(busy)
+process.stdout.write(JSON.stringify([first, await reset()]))`)
+
+  expect(found).toEqual([
+    [expect.stringContaining('pods/a/my volume'), true, true],
+    ['done', true, false],
+  ])
+})

@@ -1,3 +1,4 @@
+import type { Host } from '../../../base/exec/host.ts'
 import { retry } from '../../../base/until.ts'
 import { mastersToUntaint } from '../../../core/plan/host-node.ts'
 import { markNode, nodePath } from '../../../kube/kubeadm/nodes.ts'
@@ -17,6 +18,7 @@ import { clearHost, sealingFor } from './leftovers.ts'
 import { removeAgent } from './start-agents.ts'
 import { hostsNamed, type StepContext } from './step-context.ts'
 import { uninstall } from './uninstall.ts'
+import { unmountPodVolumes } from './unmount.ts'
 
 const resetTimeoutMs = 10 * 60_000
 
@@ -42,10 +44,7 @@ export async function removeHosts(context: StepContext, names: readonly string[]
         })
       if (observed.facts.get(name)?.fingerprint) await context.agents.run(host, 'forget-settings')
       await removeAgent(context, host)
-      await host.run(['sh', '-c', resetScript, 'sh', context.cluster.spec.networking.serviceCidr], {
-        env: withoutProxy,
-        timeoutMs: resetTimeoutMs,
-      })
+      await resetNode(host, context.cluster.spec.networking.serviceCidr)
       await stopBalancer(host)
       await stopGateway(host)
       await stopFleetBalancer(host)
@@ -57,6 +56,14 @@ export async function removeHosts(context: StepContext, names: readonly string[]
       everyMs: 1_000,
     })
   }
+}
+
+export async function resetNode(host: Host, serviceCidr: string): Promise<void> {
+  await unmountPodVolumes(host)
+  await host.run(['sh', '-c', resetScript, 'sh', serviceCidr], {
+    env: withoutProxy,
+    timeoutMs: resetTimeoutMs,
+  })
 }
 
 const tables = ['ip holdfast', policyTable, sourceTable, 'ip kube-proxy', 'ip6 kube-proxy']
