@@ -28,14 +28,9 @@ async function openBucket(url: string, { host, pathname, search, hash }: URL): P
     import('./s3.ts'),
     import('../../base/aws/operator.ts'),
   ])
-  const { AWS_ENDPOINT_URL_S3 } = process.env
-  const { endpoint, ...aws } = operatorAws()
-  return openS3Store({
-    bucket: host,
-    prefix,
-    ...aws,
-    endpoint: AWS_ENDPOINT_URL_S3 || endpoint,
-  })
+  const aws = operatorAws()
+  const endpoint = process.env['AWS_ENDPOINT_URL_S3'] || aws.endpoint
+  return openS3Store({ bucket: host, prefix, ...aws, endpoint, testsConditions: !!endpoint })
 }
 
 /**

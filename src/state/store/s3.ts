@@ -24,6 +24,11 @@ interface CachedObject {
   writer: string | undefined
 }
 
+interface S3StoreOptions extends BucketOptions {
+  /** For other servers than AWS. Some accept a conditional write and ignore its condition. */
+  testsConditions?: boolean
+}
+
 const writerHeader = 'x-amz-meta-holdfast-writer'
 /** The maximum number of write attempts. Every lost race means that another writer made progress. */
 const maxWriteAttempts = 50
@@ -41,12 +46,13 @@ const smallestRecord = encodeRecord({ value: '', revision: 1 }).length
  * Objects are only read, listed and written, never deleted.
  * @see https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html
  */
-export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateStore {
+export function openS3Store({ bucket, prefix, testsConditions, ...aws }: S3StoreOptions): StateStore {
   const folder = prefix ? `${prefix}/` : ''
   const location = `s3://${bucket}/${folder}`.replace(/\/$/, '')
   const cache = new Map<string, CachedObject>()
   const client = bucketClient(aws)
   let wasUsed = false
+  let isTrusted = !testsConditions
 
   async function ask(request: Omit<AwsRequest, 'host' | 'service' | 'path'>, key = ''): Promise<AwsResponse> {
     const path = key ? `/${bucket}/${folder}${key}` : `/${bucket}`
@@ -91,12 +97,29 @@ export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateSto
     return found
   }
 
+  /** Writes with a condition that cannot hold. It takes two attempts if a server checks only existing objects. */
+  async function refuseIgnoredConditions(): Promise<void> {
+    const isWritten = async (): Promise<boolean> => {
+      const request = { method: 'PUT', body: tombstone(1), headers: { 'if-match': '"0"' } } as const
+      return (await ask(request, 'probe/conditions')).status === 200
+    }
+    if ((await isWritten()) && (await isWritten()))
+      throw new StoreUnavailableError(
+        location,
+        "its server ignores conditional writes, so commands could overwrite each other's changes",
+        undefined,
+        true,
+      )
+    isTrusted = true
+  }
+
   /** Replaces or creates an object. Returns false if someone else was faster. */
   async function replace(
     key: string,
     before: CachedObject | undefined,
     after: Stored | Deleted,
   ): Promise<boolean> {
+    if (!isTrusted) await refuseIgnoredConditions()
     const { revision, value } = after
     const writer = randomUUID()
     const body = value === undefined ? tombstone(revision) : encodeRecord({ value, revision })

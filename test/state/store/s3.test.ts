@@ -18,7 +18,8 @@ describe.skipIf(why)(`S3 store${why ? ` (${why})` : ''}`, () => {
   // On a busy host moto takes seconds for an answer.
   const timeouts = { timeoutMs: 60_000, retryMs: 60_000 }
   const options = () => ({ bucket: 'state', endpoint: moto.endpoint, credentials, ...timeouts })
-  const open = (prefix = `test-${++stores}`): StateStore => openS3Store({ ...options(), prefix })
+  const open = (prefix = `test-${++stores}`): StateStore =>
+    openS3Store({ ...options(), prefix, testsConditions: true })
 
   beforeAll(async () => {
     moto = await startMoto()
@@ -67,7 +68,10 @@ describe.skipIf(why)(`S3 store${why ? ` (${why})` : ''}`, () => {
 
 describe('S3 store: answers that moto never gives', () => {
   /** Answers one request after the other from the list, and remembers who asked for what. */
-  async function scripted(answers: { status: number; headers?: Record<string, string>; body?: string }[]) {
+  async function scripted(
+    answers: { status: number; headers?: Record<string, string>; body?: string }[],
+    more = {},
+  ) {
     const asked: { writer: unknown; region: string | undefined }[] = []
     const server = createServer((request, response) => {
       request.resume().on('end', () => {
@@ -82,11 +86,24 @@ describe('S3 store: answers that moto never gives', () => {
     })
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
     const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-    const store = openS3Store({ bucket: 'b', prefix: 'p', endpoint, credentials, retryMs: 2_000 })
+    const store = openS3Store({ bucket: 'b', prefix: 'p', endpoint, credentials, retryMs: 2_000, ...more })
     return { store, asked, close: () => server.close() }
   }
   const missing = { status: 404, body: '<Error><Code>NoSuchKey</Code></Error>' }
   const record = (value: string) => encodeRecord({ value, revision: 1 })
+
+  test.each([
+    ['ignores conditions', [200, 200, 200], /ignores conditional writes/],
+    ['checks them', [412, 200, 200], /^written$/],
+    ['checks them only for an existing object', [200, 412, 200, 200], /^written$/],
+  ])('another server than AWS that %s', async (_, statuses, outcome) => {
+    const answers = [missing, ...statuses.map((status) => ({ status }))]
+    const { store, close } = await scripted(answers, { testsConditions: true })
+
+    const writes = store.put('c/a', 'one').then(() => store.put('c/a', 'two'))
+
+    expect(await writes.then(() => 'written', String).finally(close)).toMatch(outcome)
+  })
 
   test('busy is asked again', async () => {
     const busy = { status: 503, body: '<Error><Code>SlowDown</Code></Error>' }
