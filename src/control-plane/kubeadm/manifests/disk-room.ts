@@ -25,8 +25,8 @@ type Threshold = readonly [signal: string, amount: string]
 /** From Kubernetes' pkg/kubelet/eviction/defaults_linux.go. */
 const defaultThresholds = { 'nodefs.available': '10%', 'imagefs.available': '15%' }
 const imageFolders = ['/var/lib/containerd', '/var/lib/containers', '/var/lib/docker']
-/** etcd allocates its next log segment, of 64 MB, in advance. */
-const reservedBytes = (totalBytes: number): number => Math.min(64e6, totalBytes / 8)
+/** etcd stops if it cannot allocate its next log segment of 64 MB. This leaves it several, and room for its database. */
+const reservedBytes = (totalBytes: number): number => Math.min(512e6, totalBytes / 8)
 
 /** The hard and soft eviction thresholds, merged as in Kubernetes' cmd/kubelet/app/server.go. Pure. */
 export function evictionThresholds({ flags, configs: [main = {}, ...dropIns] }: KubeletStart): Threshold[] {
