@@ -1,5 +1,6 @@
 import type { X509Certificate } from 'node:crypto'
 import { webhookPaths } from '../../kube/api/admission.ts'
+import { goDurationMs } from '../../kube/api/duration.ts'
 import type { ApiService, ConfigMap, WebhookConfiguration } from '../../kube/api/objects.ts'
 import { kubeletPaths } from '../../kube/kubeadm/paths.ts'
 import { flagIn } from '../../kube/kubeadm/static-pod.ts'
@@ -19,7 +20,7 @@ const dayMs = 24 * 3_600_000
 const soonMs = 30 * dayMs
 /** kubelet renews a certificate after 70 to 90% of its lifetime. Source: client-go's `jitteryDuration`. */
 const overdueFraction = 0.1
-/** kubeadm dates a certificate back by this. Earlier versions use the CA's date, and a lifetime of one year. */
+/** kubeadm backdates a certificate by this. Earlier versions start it on the CA's date, and end it a year from now. */
 const backdatedMs = 5 * 60_000
 /** Process ages and clocks are read in whole seconds, and not at the same moment. */
 const slackMs = 5_000
@@ -71,6 +72,7 @@ export const certificatesAreValid: ApiCheck = {
 
 const endOf = ({ validToDate }: X509Certificate): number => validToDate.getTime()
 const startOf = ({ validFromDate }: X509Certificate): number => validFromDate.getTime()
+const isOfKubelet = ({ subject }: X509Certificate): boolean => /^O=system:nodes$/m.test(subject)
 
 interface Used {
   source: CertificateSource
@@ -100,7 +102,11 @@ function inUse(sources: readonly CertificateSource[]): Used[] {
       ? needed
       : certificates.toSorted((one, other) => endOf(other) - endOf(one)).slice(0, 1)
   }
-  return sources.flatMap((source) => of(source).map((certificate) => ({ source, certificate })))
+  // kubelet leaves its self-signed file behind when it begins to request its serving certificate.
+  const isRequested = sources.some(({ isServed, certificates }) => isServed && certificates.some(isOfKubelet))
+  return sources
+    .filter(({ where }) => !isRequested || where !== kubeletPaths.selfSigned)
+    .flatMap((source) => of(source).map((certificate) => ({ source, certificate })))
 }
 
 /** @param clockMs the clock of the machine that has it. Others may reject it earlier */
@@ -117,17 +123,10 @@ function whyInvalid(
 
 /** How long the certificates last that kubelets renew by themselves. Pure. */
 function signingDurationMs(machines: readonly MachineFacts[]): number {
-  const units: Record<string, number> = { h: 3_600_000, m: 60_000, s: 1_000 }
-  const durations = machines.flatMap(({ manifests }) => {
-    const parts = [
-      ...(flagIn(manifests, 'kube-controller-manager', 'cluster-signing-duration') ?? '').matchAll(
-        /([\d.]+)([hms])/g,
-      ),
-    ]
-    return parts.length > 0
-      ? parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (units[unit] ?? 0), 0)
-      : []
-  })
+  const durations = machines.flatMap(
+    ({ manifests }) =>
+      goDurationMs(flagIn(manifests, 'kube-controller-manager', 'cluster-signing-duration')) ?? [],
+  )
   return Math.min(365 * dayMs, ...durations)
 }
 
@@ -137,11 +136,10 @@ function problemsOn({ name, nowMs, sources, kubeconfigUsers }: MachineFacts, sig
   const isInFile = ({ fingerprint256 }: X509Certificate): boolean =>
     used.some(({ source, certificate }) => !source.isServed && certificate.fingerprint256 === fingerprint256)
   const found = used.flatMap(({ source: { where, isServed }, certificate }) => {
-    const isRotated =
-      /^O=system:nodes$/m.test(certificate.subject) && (isServed || where.endsWith('-current.pem'))
+    const isRotated = isOfKubelet(certificate) && (isServed || where.endsWith('-current.pem'))
     const why = whyInvalid(
       certificate,
-      Math.min(soonMs, isRotated ? overdueFraction * signingMs : soonMs),
+      isRotated ? Math.min(soonMs, overdueFraction * signingMs) : soonMs,
       nowMs,
     )
     if (!why || (isServed && isInFile(certificate))) return []

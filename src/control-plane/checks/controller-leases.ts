@@ -1,5 +1,6 @@
 import { controllers } from '../../core/quorum/components.ts'
 import { webhookPaths } from '../../kube/api/admission.ts'
+import { goDurationMs } from '../../kube/api/duration.ts'
 import type { Lease, Pod, WebhookConfiguration } from '../../kube/api/objects.ts'
 import { flagsOf } from '../../kube/kubeadm/static-pod.ts'
 import type { ApiContext } from './context.ts'
@@ -16,7 +17,7 @@ export const podsOf = (pods: readonly Pod[], controller: string): Pod[] =>
 export function leaseOf(
   pods: readonly Pod[],
   controller: string,
-): { namespace: string; name: string } | undefined {
+): { namespace: string; name: string; periodMs: number | undefined } | undefined {
   const flags = podsOf(pods, controller)
     .flatMap(({ spec }) => spec?.containers ?? [])
     .flatMap(({ command = [], args = [] }) => flagsOf({ command, args }))
@@ -25,6 +26,7 @@ export function leaseOf(
   return {
     namespace: flag('leader-elect-resource-namespace') ?? 'kube-system',
     name: flag('leader-elect-resource-name') ?? controller,
+    periodMs: goDurationMs(flag('leader-elect-retry-period')),
   }
 }
 

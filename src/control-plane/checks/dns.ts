@@ -2,7 +2,8 @@ import type { Deployment, EndpointSlice, Service } from '../../kube/api/objects.
 import { counted } from '../../spec/nearest.ts'
 import { type ApiCheck, failed, notChecked, passed } from './check.ts'
 
-const ofDns = 'labelSelector=k8s-app%3Dkube-dns'
+/** kubeadm and Kubespray use the first label, and CoreDNS's Helm chart the second. */
+const ofDns = `labelSelector=${encodeURIComponent('k8s-app in (kube-dns,coredns)')}`
 
 /** A Deployment can be available while its Service is gone or selects nothing. The smoke test sends real queries. */
 export const dnsHasEndpoints: ApiCheck = {
@@ -21,13 +22,13 @@ export const dnsHasEndpoints: ApiCheck = {
     if (serving.length === 0)
       return addons.coreDns === false && deployments.length === 0
         ? notChecked('CoreDNS is disabled')
-        : failed('kube-system has no Service for port 53 with the label k8s-app=kube-dns')
+        : failed('kube-system has no Service for port 53 with the label k8s-app=kube-dns or k8s-app=coredns')
     const counts = serving.map(({ metadata }) => {
       const own = slices.filter(
         (slice) => slice.metadata?.labels?.['kubernetes.io/service-name'] === metadata?.name,
       )
       const ready = own
-        .flatMap(({ endpoints = [] }) => endpoints)
+        .flatMap(({ endpoints }) => endpoints ?? [])
         .filter(({ conditions }) => conditions?.ready !== false)
       return {
         name: metadata?.name,

@@ -66,7 +66,9 @@ export const controllersLead: ApiCheck = {
             ? { unchecked: `${controller} runs without leader election` }
             : { problem: `no ${controller} is ready` }
         const path = `/apis/coordination.k8s.io/v1/namespaces/${lease.namespace}/leases?fieldSelector=metadata.name%3D${lease.name}`
-        const active = await renewed(context, path, 1, periodOfLeader)
+        const active = await renewed(context, path, 1, (one) =>
+          Math.max(lease.periodMs ?? 0, periodOfLeader(one)),
+        )
         const holder = active[0]?.spec?.holderIdentity?.replace(/_[^_]*$/, '')
         if (holder) return { leader: `${controller} on ${holder}` }
         const effect =

@@ -18,6 +18,7 @@ import {
 import { componentsRespond } from '../../../src/control-plane/checks/processes.ts'
 import { statusOf } from '../../../src/control-plane/checks/verdict.ts'
 import { webhookPaths } from '../../../src/kube/api/admission.ts'
+import { kubeletPaths } from '../../../src/kube/kubeadm/paths.ts'
 import {
   createAuthority,
   crossSign,
@@ -80,6 +81,18 @@ test.each<[string, Partial<MachineFacts>, string, RegExp]>([
     { sources: [served('kubelet', old)] },
     'failed',
     /that kubelet presents/,
+  ],
+  [
+    'kubelet serves a certificate from the cluster, and has left its self-signed one behind',
+    { sources: [file(kubeletPaths.selfSigned, old), served('kubelet', await leaf(365, ['system:nodes']))] },
+    'passed',
+    /./,
+  ],
+  [
+    'kubelet would load an old certificate at its next start',
+    { sources: [file(kubeletPaths.selfSigned, old), served('kubelet', fresh)] },
+    'failed',
+    /kubelet.crt expires/,
   ],
   ['a file is damaged', { sources: [file('peer.crt')] }, 'failed', /peer.crt has no readable/],
   ['the clock is behind', { nowMs: Date.now() - dayMs }, 'failed', /not valid yet/],
@@ -161,6 +174,7 @@ test('certificates leave a machine, whether embedded, indented or beside a key, 
   const base64 = (text: string): string => Buffer.from(text).toString('base64')
   const parts = [
     `    client-certificate-data: ${base64(old)}\n    client-key-data: ${base64(ca.keyPem)}\n    token: sesame`,
+    `  # client-certificate-data: ${base64(fresh)}`,
     JSON.stringify({ 'certificate-authority-data': base64(oldCa), pem: fresh + ca.keyPem }),
     `${ca.certPem}${ca.keyPem}`.replaceAll(/^/gm, '  '),
   ]

@@ -90,6 +90,25 @@ test.each([
 })
 
 test.each([
+  [
+    "has the label of CoreDNS's Helm chart",
+    'coredns',
+    [{ addresses: ['10.1.0.1'] }],
+    'passed',
+    /^coredns: 1 pod/,
+  ],
+  ['has the slice that Kubernetes writes for no pods', 'kube-dns', null, 'failed', /no ready endpoints/],
+])('the DNS Service %s', async (_, name, endpoints, status, reason) => {
+  const labels = { 'k8s-app': name, 'kubernetes.io/service-name': name }
+  const objects = async (path: string) =>
+    !path.includes(name) ? [] : [{ metadata: { name, labels }, spec: { ports: [{ port: 53 }] }, endpoints }]
+
+  const found = await dnsHasEndpoints.run({ ...contextOf(healthy()), objects } as never)
+
+  expect([statusOf(found), found.reason]).toEqual([status, expect.stringMatching(reason)])
+})
+
+test.each([
   ['is empty', [], 'failed'],
   ['has files, which may or may not be the old ones', ['data'], 'not-checked'],
 ])('a provisioned directory that is newer than its volume, and %s', async (_, files, status) => {

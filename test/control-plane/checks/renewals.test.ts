@@ -32,6 +32,23 @@ describe.concurrent('a process that runs does not therefore work', () => {
     expect([statusOf(found), found.reason]).toEqual([status, expect.stringContaining('kube-scheduler')])
   })
 
+  test('a controller that is configured to renew its Lease rarely is active in between', async () => {
+    const pod = {
+      metadata: { labels: { component: 'kube-scheduler' } },
+      spec: { containers: [{ command: ['kube-scheduler', '--leader-elect-retry-period=1m30s'] }] },
+    }
+    const rare = { spec: { holderIdentity: 'a_1', renewTime: new Date(Date.now() - 60_000).toISOString() } }
+
+    const found = await controllersLead.run({
+      ...contextOf({ ...healthy(), objects: { [mirrorPods]: [pod] } }),
+      currentObjects: async (path: string) => [
+        path.endsWith('kube-scheduler') ? rare : lease('c', 'renewing'),
+      ],
+    } as never)
+
+    expect(statusOf(found)).toBe('passed')
+  })
+
   test('a controller without leader election is not checked', async () => {
     const pod = {
       metadata: { labels: { component: 'kube-scheduler' } },

@@ -29,8 +29,8 @@ interface FileInUse {
 }
 
 const fields = 'certificate-authority|client-certificate|tlsCertFile|clientCAFile|serverTLSBootstrap'
-/** Only certificates and their paths leave the machine. */
-export const publicParts = `{ head -c 500000 | grep -azoE -- '-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----|(${fields})(-data)?"?: *"?[[:alnum:]_./+=-]+' | tr '\\0' '\\n'; }`
+/** Only certificates and their paths leave the machine. Those in comments are not in use. */
+export const publicParts = `{ head -c 500000 | grep -av '^ *#' | grep -azoE -- '-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----|(${fields})(-data)?"?: *"?[[:alnum:]_./+=-]+' | tr '\\0' '\\n'; }`
 
 const namesCertificates = /(cert-?file|ca-?file|certificate|certificate-authority|sni-cert-key)$/
 const namesConfiguration = /config(-file)?$/
