@@ -118,10 +118,14 @@ const callerUnknown = (words: readonly string[], why: string) =>
     remedy: `Check \`${words.join(' ')}\`, or set HOLDFAST_HOME, HOLDFAST_CACHE and KUBECONFIG. To use root's home, unset SUDO_UID.`,
   })
 
+/** Each listens to its stream, so a process has only one pair. */
+let streams: [out: StandardStream, err: StandardStream] | undefined
+
 export function processIo(): Io {
   const uid = process.getuid?.() ?? -1
   const caller = sudoCaller(process.env, uid)
-  const [out, err] = [standardStream(process.stdout), standardStream(process.stderr)]
+  streams ??= [standardStream(process.stdout), standardStream(process.stderr)]
+  const [out, err] = streams
   let userHome: string | undefined
   let failure: HoldfastError | undefined
   /** Standard error is buffered during a prompt, because a spinner would draw over it. */

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { processIo } from '../../src/cli/io.ts'
 import { testCli } from './support.ts'
 
 const cli = testCli()
@@ -93,4 +94,13 @@ test('a report that does not fit leaves the earlier one as it was', () => {
   expect(code).toBe(1)
   expect(readFileSync(join(cli.cwd, 'report.html'), 'utf8')).toBe('earlier')
   expect(readdirSync(cli.cwd).filter((name) => name.includes('report'))).toEqual(['report.html'])
+})
+
+test('a process listens to its standard streams only once', () => {
+  processIo()
+  const before = process.stdout.listenerCount('error')
+
+  processIo()
+
+  expect(process.stdout.listenerCount('error')).toBe(before)
 })

@@ -3,7 +3,7 @@ import type { Stats } from 'node:fs'
 import { lstat, open, readlink, realpath, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { HoldfastError, InvalidInputError, ignoreErrno, isErrno } from '../errors.ts'
-import { folderError } from './files.ts'
+import { folderError, syncPath } from './files.ts'
 
 /** A file that the user asked for. */
 export interface OutputFile {
@@ -44,6 +44,8 @@ export async function writeOutputFiles(files: readonly OutputFile[], owner?: Own
     for (const { path, target, draft } of drafts) {
       current = path
       await rename(draft, target)
+      // A directory may be writable but not readable, and some file systems cannot sync one.
+      await syncPath(dirname(target)).catch(ignoreErrno('EACCES', 'EINVAL', 'ENOTSUP'))
     }
   } catch (error) {
     for (const { draft } of drafts) await rm(draft, { force: true }).catch(() => {})

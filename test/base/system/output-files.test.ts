@@ -8,9 +8,10 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
+import { open } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { writeOutputFiles } from '../../../src/base/system/output-files.ts'
 
 let folder: string
@@ -62,4 +63,18 @@ test('links and modes stay, but a private file is never left readable', async ()
 test('a path that cannot hold a file is bad input', async () => {
   for (const path of [folder, at('missing/report')])
     await expect(writeOutputFiles([{ path, content: '' }])).rejects.toMatchObject({ exitCode: 2 })
+})
+
+test('the new name is on disk too, so a power cut cannot undo a saved file', async () => {
+  const handle = await open(folder)
+  await handle.close()
+  const synced: string[] = []
+  const spy = vi.spyOn(Object.getPrototypeOf(handle), 'sync').mockImplementation(async function () {
+    synced.push((await this.stat()).isDirectory() ? `directory with ${readdirSync(folder)}` : 'file')
+  })
+  onTestFinished(() => spy.mockRestore())
+
+  await writeOutputFiles([{ path: at('key'), content: 'key' }])
+
+  expect(synced).toEqual(['file', 'directory with key'])
 })
