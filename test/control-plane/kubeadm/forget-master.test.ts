@@ -41,8 +41,13 @@ const scratchFiles = [
     (name) => `/var/lib/holdfast/${name}`,
   ),
 ]
+/** As Kubespray and editors leave them. */
+const keyCopies = ['admin.conf.old', 'pki/front-proxy-client.key.old', 'pki/ca.key~'].map(
+  (name) => `/etc/kubernetes/${name}`,
+)
 const oldKeys = [
   '/etc/own/keys.yaml',
+  ...keyCopies,
   '/var/lib/holdfast/before-renewal-20270101t100000/etc/kubernetes/admin.conf',
 ]
 const keys = [
@@ -77,7 +82,7 @@ ${program}`)
 
 describe.runIf(isPossible)('a host holds only what its role needs', () => {
   test('a demoted master keeps nothing in plain text, and the backup key opens its records', async () => {
-    const sealed = [...records, '/etc/own/keys.yaml']
+    const sealed = [...records, ...keyCopies, '/etc/own/keys.yaml']
     const all = [...records, ...scratchFiles, ...oldKeys, ...keys, '/var/lib/fast disk/member/snap/db']
 
     const found = await onHost(
@@ -99,6 +104,7 @@ print({ before, after: plain(), opened: await Promise.all([...${JSON.stringify(s
   test('a worker that an earlier release demoted is found and cleared, but keeps what is not ours', async () => {
     const others = [
       '/etc/kubernetes/admin.conf',
+      '/etc/kubernetes/admin.conf.before-holdfast',
       '/var/lib/etcd/member/snap/db',
       '/var/lib/holdfast/claims/a/db',
     ]
@@ -167,7 +173,11 @@ print(await Promise.all(fs.globSync('/etc/own/*.zst.age').map((path) => open(pat
     expect(found.sort()).toEqual([`${marker}/etc/own/audit.log`, 'second'])
   })
 
-  test.each(['worker', 'spare'])('a recovery reads the sealed data of a %s', async (role) => {
+  test.each([
+    ['worker', 'ca'],
+    ['spare', 'ca'],
+    ['worker', 'another CA'],
+  ])('a recovery reads the sealed data of a %s, if the masters have %s', async (role, ca) => {
     const original = await scratch()
     const archive = readFileSync(new URL('./testdata/removed-member.base64', import.meta.url), 'utf8')
     execFileSync('tar', ['-xz', '-C', original], { input: Buffer.from(archive, 'base64') })
@@ -180,15 +190,15 @@ const folder = '/var/lib/holdfast/etcd-20270101t100000'
 fs.cpSync('${original}', folder, { recursive: true })
 const list = async () => (await tasks['old-copies']({ folders: [folder] })).copies
 const before = await list()
-if ('${role}' === 'worker') await tasks['seal-leftovers']({ ...sealing, publicPems: [sealingKeyOf(snapshotKeyOf('ca'))] })
+if ('${role}' === 'worker') await tasks['seal-leftovers']({ ...sealing, publicPems: [...sealing.publicPems, sealingKeyOf(snapshotKeyOf('ca'))] })
 else {
   await writeDurably('/etc/kubernetes/pki/etcd/ca.key', 'ca')
   await writeDurably('/etc/holdfast/host.json', JSON.stringify({ node: 'a', address: '', role: 'master', declaration: '', agentSha256: '', hasAddons: false, backupKeys: sealing.publicPems }))
   await beSpare()
   await tasks['stand-by']({ etcdManifest: '' })
 }
-const master = { readFile: async () => 'ca', run: async () => ({ stdout: '' }) }
-await fetchSnapshot({ agents: { run: (_, name, request) => tasks[name](request) }, masters: [master] }, localHost(), folder, '/run/snapshot')
+const master = { readFile: async () => '${ca}', run: async () => ({ stdout: '' }) }
+await fetchSnapshot({ agents: { run: (_, name, request) => tasks[name](request) }, masters: [master] }, localHost(), folder, '/run/snapshot', ${ca === 'ca' ? 'undefined' : 'backupKey'})
 const left = fs.globSync('/var/lib/holdfast/**/{db,*.db,*.wal}')
 print({ before, after: await list(), left, sha256: fs.readFileSync('/run/snapshot').subarray(-32).toString('hex') })`,
     )

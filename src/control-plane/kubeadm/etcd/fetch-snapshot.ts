@@ -12,12 +12,14 @@ import type { StepContext } from '../steps/step-context.ts'
  * Turns the etcd data in a directory on a host into a snapshot on this workstation. A worker's sealed data is decrypted
  * here, so that neither a key nor the plain data gets to the worker.
  * @param file in a temporary directory
+ * @param backupKey the operator's, in case the masters no longer have the key, as after a restore from before a rotation
  */
 export async function fetchSnapshot(
   { agents, masters }: Pick<StepContext, 'agents' | 'masters'>,
   host: Host,
   folder: string,
   file: string,
+  backupKey?: string,
 ): Promise<void> {
   const sealed = await agents.run(host, 'snapshot-data', { folder })
   if (!sealed) {
@@ -27,7 +29,7 @@ export async function fetchSnapshot(
   }
   await download(host, sealed.path, file + sealedSuffix, { compresses: false })
   const keys = (await readSnapshotKeys(masters)).map(({ secret }) => derivedKey(secret))
-  await unsealFile(keys, file + sealedSuffix, sealed.sizeBytes, file)
+  await unsealFile(keys.concat(backupKey ?? []), file + sealedSuffix, sealed.sizeBytes, file)
   // A snapshot is a database followed by its SHA-256.
   await appendFile(file, await sha256OfFile(file), 'hex')
 }

@@ -162,7 +162,7 @@ async function replaceData(
   )
 }
 
-/** The next recovery may reach none of these masters, so the other hosts are told too. */
+/** Also records the generation on the other hosts, because the next recovery may reach none of these masters. */
 async function reserve({ survivors, workers }: Rebuilding, main: number): Promise<void> {
   const write = (host: SshHost): Promise<void> =>
     host.writeFile(reservedFile, reservedFormat.write({ generations: { main } }))

@@ -13,9 +13,11 @@ import {
   onHost,
   sharedPod,
 } from '../../../kube/kubeadm/static-pod.ts'
+import { deletedWithMaster } from '../manifests/needed-files.ts'
 import type { HostFacts } from './facts.ts'
 import * as paths from './paths.ts'
 import { parsePrinted, printing } from './read-files.ts'
+import { replacedSuffix } from './replaced-files.ts'
 
 /*
  * A host holds only what its role needs. This file lists what a worker or a spare may have left from its time as a
@@ -117,6 +119,9 @@ const replacedKeys = [
   'scheduler.conf',
 ].map((file) => `${paths.stateFolder}/before-*${inKubernetes(file)}`)
 
+/** Such as `admin.conf.old`, which Kubespray writes on every run. */
+const keyCopies = deletedWithMaster([]).flatMap((file) => (/\.(key|conf)$/.test(file) ? `${file}?*` : []))
+
 /** Shell patterns for each kind of leftover. A spare needs the keys. Pure. */
 function patternsFor({ dataFolders, auditLogs, credentials }: MasterPaths, isSpare: boolean) {
   return {
@@ -128,7 +133,7 @@ function patternsFor({ dataFolders, auditLogs, credentials }: MasterPaths, isSpa
       // The apiserver puts the time before the extension of a rotated log.
       ...auditLogs.flatMap((log) => [log, `${log.slice(0, log.length - extname(log).length)}-2???-??-??T*`]),
     ],
-    credentials: isSpare ? [] : credentials,
+    credentials: isSpare ? [] : [...credentials, ...keyCopies],
     scratch: [...scratch, ...dataFolders.map((folder) => `${folder}/next`), ...(isSpare ? [] : replacedKeys)],
   }
 }
@@ -153,7 +158,8 @@ export async function findLeftovers(host: Host, master: MasterPaths, isSpare: bo
   const roots = (kind: keyof typeof patterns): string[] => matches(kind).map(([path = '']) => path)
   const dataFolders = roots('data')
   // On a host that has never been a master, an administrator has put such a file there on purpose.
-  const credentials = dataFolders.length > 0 ? files('credentials') : []
+  const credentials =
+    dataFolders.length > 0 ? files('credentials').filter((file) => !file.endsWith(replacedSuffix)) : []
   return {
     dataFolders,
     toSeal: [...new Set([...credentials, ...files('records'), ...files('data')])],

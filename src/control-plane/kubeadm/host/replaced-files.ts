@@ -6,7 +6,7 @@ import { realMachineFiles } from '../../../clouds/machine-archive.ts'
 import { ownFolder } from './paths.ts'
 
 /** systemd, sysctl and the shell ignore files with this ending. */
-const suffix = '.before-holdfast'
+export const replacedSuffix = '.before-holdfast'
 
 const installedIn = (root: string): string[] =>
   [...Object.keys(realMachineFiles), ...cniPlugins.map((name) => `opt/cni/bin/${name}`)].map((path) =>
@@ -24,13 +24,13 @@ export async function keepReplacedFiles(host: Host, root = '/'): Promise<void> {
   const begun = join(root, ownFolder)
   const found = await existing(host, [begun, ...installedIn(root)])
   if (found.includes(begun)) return
-  for (const path of found) await host.run(['cp', '-aT', '--remove-destination', path, path + suffix])
+  for (const path of found) await host.run(['cp', '-aT', '--remove-destination', path, path + replacedSuffix])
   await host.run(['install', '-d', '-m', '755', begun])
 }
 
 /** Call after the installation was removed. */
 export async function returnReplacedFiles(host: Host, root = '/'): Promise<void> {
-  const copies = installedIn(root).map((path) => path + suffix)
+  const copies = installedIn(root).map((path) => path + replacedSuffix)
   for (const copy of await existing(host, copies))
-    await host.run(['mv', '-fT', copy, copy.slice(0, -suffix.length)])
+    await host.run(['mv', '-fT', copy, copy.slice(0, -replacedSuffix.length)])
 }
