@@ -2,6 +2,7 @@ import { stringify } from 'yaml'
 import { exitCodes } from '../base/error-codes.ts'
 import type { CheckResult } from '../control-plane/checks/check.ts'
 import { caveatsOf, statusOf } from '../control-plane/checks/verdict.ts'
+import type { Export } from '../spec/stamps.ts'
 import type { ClusterSpec, InstanceGroupSpec } from '../spec/types.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { addressedData } from './suggestions.ts'
@@ -97,19 +98,41 @@ export async function storedSpecText(
   options: CommonOptions,
   documents: readonly (ClusterSpec | InstanceGroupSpec)[],
 ): Promise<string> {
-  const [{ stampComment, stampOf }, { location }] = await Promise.all([
+  const [{ stampComment }, stampOf] = await Promise.all([
     import('../spec/stamps.ts'),
-    cli.store(options),
+    stampsFor(cli, options, documents),
   ])
-  return specText(documents, (document) => stampComment(stampOf(document, location)))
+  return specText(documents, (document) => stampComment(stampOf(document)))
 }
 
-/** The same for output that has no comments. */
+/** The same for output that has no comments. @param clusters those that the output contains */
 export async function stamper(
   cli: Cli,
   options: CommonOptions,
+  clusters: readonly ClusterSpec[] = [],
 ): Promise<<Document extends ClusterSpec | InstanceGroupSpec>(document: Document) => Document> {
   if (isTable(options)) return (document) => document
-  const [{ withStamp }, { location }] = await Promise.all([import('../spec/stamps.ts'), cli.store(options)])
-  return (document) => withStamp(document, location)
+  const [{ withStamp }, stampOf] = await Promise.all([
+    import('../spec/stamps.ts'),
+    stampsFor(cli, options, clusters),
+  ])
+  return (document) => withStamp(document, stampOf(document))
+}
+
+async function stampsFor(
+  cli: Cli,
+  options: CommonOptions,
+  documents: readonly (ClusterSpec | InstanceGroupSpec)[],
+): Promise<(document: ClusterSpec | InstanceGroupSpec) => string> {
+  const [{ stampOf, withHostRevision }, store] = await Promise.all([
+    import('../spec/stamps.ts'),
+    cli.store(options),
+  ])
+  const revisions = new Map<object, Export['from']>()
+  for (const document of documents) {
+    if (document.kind !== 'Cluster' || !document.spec.hosts) continue
+    const { exportedRevision } = await import('../control-plane/kubeadm/revisions/cache.ts')
+    revisions.set(document, await exportedRevision(store, document))
+  }
+  return (document) => withHostRevision(stampOf(document, store.location), revisions.get(document))
 }

@@ -16,6 +16,7 @@ import type { KubeConnection } from '../kube/api/api.ts'
 import type { KmsRequest } from '../kube/encryption/kms.ts'
 import type { SalvageReport } from '../kube/etcd/salvage/salvage.ts'
 import type { EtcdAccess, MemberStatus } from '../kube/etcd/view.ts'
+import type { Export } from '../spec/stamps.ts'
 import type { ClusterSpec, Declaration, EtcdName } from '../spec/types.ts'
 import type { Backup } from '../state/backups/backup.ts'
 import type { LineageId } from '../state/backups/lineage.ts'
@@ -110,8 +111,8 @@ export interface SpecRevisions {
   sync(cluster: string, mode: SpecSync): Promise<void>
   /** Call it before the workstation's copy changes. @param present undefined for a new cluster */
   beforeEdit(cluster: string, present: ClusterSpec | undefined): Promise<void>
-  /** @throws HoldfastError `declaration-conflict` if the file predates a change that this workstation has fetched */
-  acceptFile(present: ClusterSpec, file: ClusterSpec, force: boolean): Promise<void>
+  /** @throws HoldfastError `declaration-conflict` if the file predates a change that it would override */
+  acceptFile(present: ClusterSpec, file: ClusterSpec, force: boolean, exported?: Export): Promise<void>
   /** Whether the spec came from the cluster's machines, or was stored there. */
   isApplied(cluster: string): Promise<boolean>
   /** The `store-spec` step, if one is needed. Call it after a strict `sync`. */

@@ -135,7 +135,11 @@ async function showClusters(cli: Cli, name: string | undefined, options: CommonO
   if (options.output === 'yaml' && name !== undefined && only) {
     return cli.data(await storedSpecText(cli, options, [only.cluster, ...declaredGroups(only)]))
   }
-  const stamped = await stamper(cli, options)
+  const stamped = await stamper(
+    cli,
+    options,
+    declarations.map(({ cluster }) => cluster),
+  )
   const sizeOf = (groups: (typeof declarations)[number]['groups'], role: 'master' | 'node') =>
     String(
       groups.filter((group) => group.spec.role === role).reduce((sum, group) => sum + group.spec.size, 0),

@@ -15,7 +15,7 @@ import { located, unfitDocuments } from '../../spec/load.ts'
 import { hostGroups } from '../../spec/master-groups.ts'
 import { type ParseOptions, parseDocuments } from '../../spec/parse.ts'
 import { recycleBinChangeWarnings } from '../../spec/recycle-bin.ts'
-import { titleOf } from '../../spec/stamps.ts'
+import { exportIn, titleOf } from '../../spec/stamps.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
 import {
@@ -109,7 +109,8 @@ export async function replaceDeclared(
       }
       throwOnErrors(ignoredOnHostsProblems(stored, wanted.cluster, facts), file)
     }
-    if (!input.edited) await revisions?.acceptFile(stored, wanted.cluster, input.force ?? false)
+    if (given && !input.edited)
+      await revisions?.acceptFile(stored, wanted.cluster, input.force ?? false, exportIn(sources))
     await writeDeclared(operation, declared, wanted, from)
     return {
       cluster,

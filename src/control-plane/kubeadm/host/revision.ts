@@ -1,6 +1,7 @@
 import { sha256Of } from '../../../base/digest.ts'
 import { jsonFormat, parseJson, type RecordOf, structFormat } from '../../../base/format.ts'
 import { boolean, listOf, mapOf, number, object, optional, string } from '../../../base/shape.ts'
+import type { Export } from '../../../spec/stamps.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { type Input, inputsShape } from '../../../state/store/settings.ts'
 import { readRecord, type StateStore } from '../../../state/store/store.ts'
@@ -29,7 +30,7 @@ export interface RevisionId {
 export interface Revision extends RevisionId, SpecContent {
   /** Who stored it, and when. */
   author: string
-  /** The same for the last change of each field, by path. */
+  /** The same for the last change of each field, by path. It also holds moves, and the entries of `history.ts`. */
   authors: Record<string, string>
 }
 
@@ -67,6 +68,19 @@ const specCacheFormat = structFormat({
   base: optional(shape),
   /** The workstation got the spec from a file, and has neither adopted nor created the cluster. */
   isFromFile: optional(boolean),
+  /** The last file that `create` or `replace` stored on such a workstation. */
+  file: optional(
+    object<{ declaration: string; export: Export; isForced: boolean }>({
+      declaration: string,
+      export: object<Export>({
+        id: string,
+        from: optional(object<NonNullable<Export['from']>>({ lineage: string, revision: number })),
+      }),
+      isForced: boolean,
+    }),
+  ),
+  /** The first revision that the workstation got, until it accepts a file. It knows nothing of the earlier ones. */
+  firstRevision: optional(number),
   /** `host convert --undo` has begun to remove Holdfast, including the hosts' copies. */
   isUndone: optional(boolean),
   /** For each reference, the checksums of contents that this workstation had and another operator has replaced. */

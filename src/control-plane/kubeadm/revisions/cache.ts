@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { sha256Of } from '../../../base/digest.ts'
 import { printable } from '../../../base/printable.ts'
 import { referenceKey, referencesIn } from '../../../spec/settings/references.ts'
+import type { Export } from '../../../spec/stamps.ts'
 import type { ClusterSpec, Declaration } from '../../../spec/types.ts'
 import { writeCluster } from '../../../spec/write.ts'
 import { destinationFormat } from '../../../state/backups/destination.ts'
@@ -15,6 +16,7 @@ import { type Revision, readSpecCache, type SpecCache, type SpecContent } from '
 import { clusterIn } from '../host/settings.ts'
 import { withOwnLogins } from './decide.ts'
 import { backupKeyPath, specChanges } from './fields.ts'
+import { lineageDigest } from './history.ts'
 
 /** Converts between a revision and the records in a workstation's state store. */
 
@@ -104,6 +106,17 @@ export function withSuperseded(cache: SpecCache, before: SpecContent, newest: Sp
   for (const { path, from = '' } of specChanges(clusterIn(before), clusterIn(newest)))
     supersededFields[path] = [...(supersededFields[path] ?? []), from]
   return { ...cache, superseded, supersededFields }
+}
+
+/** The hosts' revision that a spec from the state store is based on. Undefined if that is not certain. */
+export async function exportedRevision(store: StateStore, cluster: ClusterSpec): Promise<Export['from']> {
+  const { name } = cluster.metadata
+  // A spec with a corrupt cache can still be exported.
+  const base = (await readSpecCache(store, name).catch(() => undefined))?.base
+  // Another command may have fetched a revision since the caller read the spec. It writes the base last.
+  const present = (await readDeclared(store, name)).declaration.cluster
+  if (!base?.revision || specChanges(present, cluster).length > 0) return undefined
+  return { lineage: lineageDigest(base.lineage), revision: base.revision }
 }
 
 /** Who added each backup key and when, by its PEM. Keys from before revision 1 are omitted. */

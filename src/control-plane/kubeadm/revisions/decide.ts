@@ -158,6 +158,19 @@ export function refuseStaleFile(
   })
 }
 
+/** @throws HoldfastError `declaration-conflict` unless `unseen` is empty */
+export function refuseUnseenChanges(
+  name: string,
+  unseen: readonly FieldChange[],
+  { authors }: Revision,
+): void {
+  if (unseen.length === 0) return
+  const lines = listed(`The file would override changes to ${name} that it does not have:`, unseen, authors)
+  throw new HoldfastError('declaration-conflict', lines.join('\n'), {
+    remedy: `The cluster was not changed. Run \`holdfast host sync ${name}\`, and repeat your change on the output of \`holdfast get cluster ${name} -o yaml\`. To override those changes, pass the file to \`holdfast replace --force\`.`,
+  })
+}
+
 const listed = (
   title: string,
   changes: readonly FieldChange[],

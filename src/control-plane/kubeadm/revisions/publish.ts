@@ -11,12 +11,19 @@ import type { Declaration } from '../../../spec/types.ts'
 import { writeCluster } from '../../../spec/write.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { operatorName } from '../connect/operator-lock.ts'
-import { borrowedBackupKey, type Revision, type SpecContent, writeSpecCache } from '../host/revision.ts'
+import {
+  borrowedBackupKey,
+  type Revision,
+  type SpecCache,
+  type SpecContent,
+  writeSpecCache,
+} from '../host/revision.ts'
 import { clusterIn } from '../host/settings.ts'
 import { localContent, referencedValues } from './cache.ts'
 import { type HostCopy, writeCopy } from './copies.ts'
 import { describeRevision, isSameRevision } from './decide.ts'
 import { backupKeyPath, contentChanges, describeChange, referencePath } from './fields.ts'
+import { appliedFile, fileOf, formerValueEntries, isBehind, numberedAuthors } from './history.ts'
 import { legacyChangeProblems } from './legacy.ts'
 import { followMoves, type Move, movePath } from './moves.ts'
 import { type SpecSurvey, type SyncContext, surveySpec } from './sync.ts'
@@ -24,23 +31,34 @@ import { type SpecSurvey, type SyncContext, surveySpec } from './sync.ts'
 export const authorNow = (): string => `${operatorName()} at ${timestamp()}`
 
 /** The revision with this content: the base itself if nothing has changed. */
-function nextRevision(
-  base: Revision | undefined,
-  content: SpecContent,
-  moves: readonly Move[] = [],
-): Revision {
+function nextRevision(cache: SpecCache, content: SpecContent, moves: readonly Move[]): Revision {
+  const { base, isFromFile } = cache
   const changed = base
     ? [...contentChanges(base, content).map(({ path }) => path), ...moves.map(movePath)]
     : content.backupKeys.map(backupKeyPath)
-  if (base?.revision && changed.length === 0) return base
-  const author = authorNow()
+  if (base?.revision && changed.length === 0 && !hasCaughtUp(cache, content)) return base
+  const [author, revision, file] = [authorNow(), (base?.revision ?? 0) + 1, fileOf(cache, content)]
+  // A job may go back to a value that it has replaced itself.
+  const replaced = base && !isFromFile ? referencedValues(base) : new Map<string, string>()
   return {
     ...content,
     lineage: base?.lineage || randomUUID(),
-    revision: (base?.revision ?? 0) + 1,
+    revision,
     author,
-    authors: { ...base?.authors, ...Object.fromEntries(changed.map((path) => [path, author])) },
+    authors: {
+      ...base?.authors,
+      ...Object.fromEntries(changed.map((path) => [path, author])),
+      ...(base && numberedAuthors(base, content, author)),
+      ...(base && formerValueEntries(base, replaced, referencedValues(content))),
+      ...(file && appliedFile(file, revision)),
+    },
   }
+}
+
+/** Someone has copied other operators' changes into a job's file. The hosts must know, or it could not change them. */
+function hasCaughtUp(cache: SpecCache, content: SpecContent): boolean {
+  const file = fileOf(cache, content)
+  return !!file && !!cache.base && isBehind(file, cache.base)
 }
 
 const poolIn = (content: SpecContent): string[] =>
@@ -73,6 +91,8 @@ export async function planRevision(
     ...(base ? contentChanges(base, content) : []).map((change) => describeChange(change, base?.authors)),
     ...(base?.revision && !hasKey && !borrowedBackupKey(cache) ? ['local backup public key: added'] : []),
   ]
+  if (changes.length === 0 && hasCaughtUp(cache, content))
+    changes.push("no field changes; records that the file has the other operators' changes")
   const problems = [...staleReferenceProblems(survey, content), ...legacyChangeProblems(own, content)]
   const step = (hosts: readonly string[], reason: string): PlanStep[] =>
     hosts.length > 0 ? [{ action: 'store-spec', where: `spec on ${hosts.join(', ')}`, reason, changes }] : []
@@ -120,7 +140,7 @@ export async function publishSpec(
   const { base, isFromFile, isUndone } = cache
   if ((newest?.revision ?? 0) > (base?.revision ?? 0)) throw overtaken(name)
   if (amend && !newest?.revision) return
-  const next = nextRevision(base, amend && base ? amend(base, local) : local, moves)
+  const next = nextRevision(cache, amend && base ? amend(base, local) : local, moves)
   if (!amend) announce(context, survey)
   await storeRevision(context, survey, next)
   // Without a base, this workstation is creating the cluster.

@@ -1,10 +1,14 @@
 import { messageOf } from '../../../base/errors.ts'
 import { warn } from '../../../base/events.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
+import { exportIn } from '../../../spec/stamps.ts'
+import { writeCluster } from '../../../spec/write.ts'
 import { readDeclared } from '../../../state/declared.ts'
 import type { SpecRevisions } from '../../control-plane.ts'
 import { readSpecCache, writeSpecCache } from '../host/revision.ts'
-import { refuseStaleFile } from './decide.ts'
+import { refuseStaleFile, refuseUnseenChanges } from './decide.ts'
+import { specChanges } from './fields.ts'
+import { unseenChanges } from './history.ts'
 import { planRevision, publishSpec } from './publish.ts'
 import { recordBase, type SpecSurvey, type SyncContext, specHolders, surveySpec, syncSpec } from './sync.ts'
 
@@ -49,11 +53,27 @@ export function hostRevisions(context: SyncContext): HostRevisions {
     async beforeEdit(cluster, present) {
       await (present ? recordBase(store, present) : writeSpecCache(store, cluster, { isFromFile: true }))
     },
-    async acceptFile(present, file, force) {
+    async acceptFile(present, file, force, exported = exportIn([])) {
       const { name } = present.metadata
       const cache = await readSpecCache(store, name)
+      const { base, isFromFile, firstRevision } = cache
       if (!force) refuseStaleFile(present, file, cache)
-      await writeSpecCache(store, name, { ...cache, supersededFields: {}, ...(force && { superseded: {} }) })
+      if (!force && base && (isFromFile || firstRevision)) {
+        const changed = new Set(specChanges(present, file).map(({ path }) => path))
+        const unseen = unseenChanges(base, file, exported, isFromFile ? base.revision : firstRevision)
+        refuseUnseenChanges(
+          name,
+          unseen.filter(({ path }) => changed.has(path)),
+          base,
+        )
+      }
+      await writeSpecCache(store, name, {
+        ...cache,
+        file: isFromFile ? { declaration: writeCluster(file), export: exported, isForced: force } : undefined,
+        firstRevision: undefined,
+        supersededFields: {},
+        ...(force && { superseded: {} }),
+      })
     },
     async isApplied(cluster) {
       const { base, isFromFile = false } = await readSpecCache(store, cluster)

@@ -3,6 +3,7 @@ import type { SshHost } from '../../../base/exec/ssh.ts'
 import { rethrowTooNew } from '../../../base/format.ts'
 import { printable } from '../../../base/printable.ts'
 import { poolAmong } from '../../../spec/host-roles.ts'
+import { exportIn } from '../../../spec/stamps.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { writeCluster } from '../../../spec/write.ts'
 import { readDeclared } from '../../../state/declared.ts'
@@ -28,11 +29,13 @@ import {
   foreignHostsError,
   isSameRevision,
   newestCopy,
+  refuseUnseenChanges,
   sortCopies,
   unrelatedError,
   withOwnLogins,
 } from './decide.ts'
 import { describeChange, specChanges } from './fields.ts'
+import { formerValues, unseenChanges } from './history.ts'
 import { legacyRevision, legacySettings, unnumbered } from './legacy.ts'
 import { followMoves, movePath, movesSince } from './moves.ts'
 
@@ -139,7 +142,10 @@ async function pull({ store, report }: SyncContext, survey: SpecSurvey, newest: 
   const theirs = await localSpec(newest, cluster)
   const choice = chooseSpec(cluster, cache.base ?? (await assumedBase(store, survey)), newest)
   const changes = choice === 'theirs' ? specChanges(cluster, theirs) : []
-  const next = cache.isFromFile && !cache.base ? cache : withSuperseded(cache, cache.base ?? local, newest)
+  const next =
+    cache.isFromFile && !cache.base
+      ? acceptCreated(cache, cluster, newest)
+      : withSuperseded(cache, cache.base ?? local, newest)
   // The base is written last, so that a rerun repeats whatever is missing.
   await storeRecords(store, name, newest, cache.base)
   if (changes.length + moves.length > 0)
@@ -155,6 +161,17 @@ async function pull({ store, report }: SyncContext, survey: SpecSurvey, newest: 
       type: 'note',
       message: `Fetched the spec of ${name} from the cluster: ${describeRevision(newest)}${lines}`,
     })
+}
+
+/**
+ * `create` may declare a cluster that exists. Its file is checked when the hosts' spec is first fetched.
+ * @throws HoldfastError `declaration-conflict`
+ */
+function acceptCreated(cache: SpecCache, cluster: ClusterSpec, newest: Revision): SpecCache {
+  const { file = { declaration: writeCluster(cluster), export: exportIn([]), isForced: false } } = cache
+  if (file.isForced) return cache
+  refuseUnseenChanges(cluster.metadata.name, unseenChanges(newest, cluster, file.export), newest)
+  return { ...cache, file, superseded: formerValues(newest) }
 }
 
 /**
@@ -193,7 +210,8 @@ export async function resetSpec(
   if (base) await storeRecords(store, name, base)
   await store.put(keys.clusterSpec(name), writeCluster(cluster))
   await writeSpecCache(store, name, {
-    superseded: history?.superseded,
+    superseded: history?.superseded ?? (base && formerValues(base)),
+    firstRevision: known?.base && !known.isFromFile ? known.firstRevision : base?.revision,
     supersededFields: history?.supersededFields,
     ...cache,
     base: base ?? unnumbered(await localContent(store, { cluster })),

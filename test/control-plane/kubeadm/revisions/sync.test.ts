@@ -1,11 +1,13 @@
 import { readdirSync, utimesSync } from 'node:fs'
 import { beforeEach, describe, expect, test } from 'vitest'
+import { storedSpecText } from '../../../../src/cli/print.ts'
 import { settingsFile, specFile } from '../../../../src/control-plane/kubeadm/host/paths.ts'
 import { tryParseRevision, writeRevision } from '../../../../src/control-plane/kubeadm/host/revision.ts'
 import { settingsFormat } from '../../../../src/control-plane/kubeadm/host/settings.ts'
 import { readCopy, writeCopy } from '../../../../src/control-plane/kubeadm/revisions/copies.ts'
 import { hostRevisions } from '../../../../src/control-plane/kubeadm/revisions/revisions.ts'
 import { resetSpec } from '../../../../src/control-plane/kubeadm/revisions/sync.ts'
+import { replaceDeclared } from '../../../../src/operations/cluster/replace.ts'
 import { defaultRecycleBin, fetchCluster, syncCluster } from '../../../../src/operations/hosts/sync.ts'
 import { clusterWithDefaults } from '../../../../src/spec/defaults.ts'
 import { writeCluster } from '../../../../src/spec/write.ts'
@@ -39,14 +41,14 @@ const specOf = (user: string, fields = {}) =>
   })
 
 function workstation() {
-  const [store, said] = [openMemoryStore(), [] as string[]]
+  const home = { dir: directoryHost('home').path('/run') }
+  const [store, said] = [{ ...openMemoryStore(), location: home.dir }, [] as string[]]
   const report = ({ message }) => said.push(message)
   const access = ({ spec }) => ({
     masters: spec.hosts.flatMap(({ name, role }) => (role === 'node' ? [] : hosts[name])),
   })
   const revisions = hostRevisions({ store, report, access })
   const provider = async () => ({ revisions, access, withOperatorLock: (_, action) => action() })
-  const home = { dir: directoryHost('home').path('/run') }
   const cluster = async () => (await readDeclared(store, 'shop')).declaration.cluster
   async function plan(texts?: Record<string, string>) {
     await revisions.sync('shop', 'strict')
@@ -60,7 +62,14 @@ function workstation() {
       home,
       hostsProvider: provider,
       controlPlaneProvider: provider,
-      cloud: async () => ({}),
+      cloud: async () => ({ observe: async () => ({ volumes: [] }) }),
+    },
+    export: async () => storedSpecText({ store: async () => store }, {}, [await cluster()]),
+    async apply(text: string, force = false) {
+      await replaceDeclared(this.operation, { sources: [{ file: 'shop.yaml', text }], force })
+      const { steps } = await plan()
+      if (steps.length > 0) await revisions.publish('shop')
+      return steps
     },
     async edit(change: (spec) => unknown) {
       const edited = await cluster()
@@ -327,6 +336,71 @@ describe('two workstations at revision 1', () => {
     await fetchCluster(ci.operation, specOf('ci'))
 
     expect((await ci.plan()).steps).toEqual([])
+  })
+
+  describe('a file from a workstation without history', () => {
+    const job = (text: string, force = false) => workstation().apply(text, force)
+    const withInterval = (text: string, value: string) => text.replace(/interval: \w+/, `interval: ${value}`)
+    const stored = () => tryParseRevision(hosts.a.read(specFile), '')
+    const conflict = failure('declaration-conflict', /backups.interval: "1h" -> .*last changed by/)
+    beforeEach(() => first.update(interval('20m')))
+
+    test('may change a field again and again, but not after another operator has', async () => {
+      const file = await first.export()
+      for (const value of ['25m', '30m', '20m']) await job(withInterval(file, value))
+      expect(await job(file)).toEqual([])
+      await first.plan()
+      await first.update(interval('1h'))
+      const before = files()
+
+      await expect(job(file)).rejects.toMatchObject(conflict)
+      await expect(job(withInterval(file, '40m'))).rejects.toMatchObject(conflict)
+      expect(files()).toEqual(before)
+
+      await job(withInterval(await first.export(), '40m'))
+      await expect(job(file)).rejects.toThrow('backups.interval: "40m" -> "20m"')
+      await job(file, true)
+      expect(stored().declaration).toContain('interval: 20m')
+    })
+
+    test('needs no export once it has caught up with that change', async () => {
+      const file = writeCluster(await first.cluster())
+      await first.update(interval('1h'))
+      await expect(job(file)).rejects.toMatchObject(conflict)
+
+      await job(withInterval(file, '1h'))
+      await job(withInterval(file, '2h'))
+
+      expect(stored().declaration).toContain('interval: 2h')
+    })
+
+    test('is checked after `host adopt` and `create` too', async () => {
+      const [file, spec] = [await first.export(), await first.cluster()]
+      await first.update(interval('1h'))
+      const [adopted, created] = [workstation(), workstation()]
+      await resetSpec(adopted.store, await first.cluster(), stored())
+      await created.revisions.beforeEdit('shop', undefined)
+      await created.store.put(keys.clusterSpec('shop'), writeCluster(spec))
+
+      await expect(adopted.apply(file)).rejects.toMatchObject(conflict)
+      await expect(created.plan()).rejects.toMatchObject(conflict)
+      await created.apply(file, true)
+    })
+
+    test('does not bring back a value that another operator has replaced', async () => {
+      await first.edit((spec) =>
+        Object.assign(spec, { files: [{ path: '/etc/x', content: { fromEnv: 'X' } }] }),
+      )
+      for (const [version, text] of ['old', 'new'].entries()) {
+        await first.store.put(keys.inputs('shop'), inputsFormat.write({ inputs: { $X: { text, version } } }))
+        await first.update()
+      }
+      const ci = workstation()
+      await ci.apply(await first.export())
+
+      expect((await ci.plan({ $X: 'old' })).problems).toMatchObject([{ severity: 'error' }])
+      expect((await ci.plan({ $X: 'newer' })).problems).toEqual([])
+    })
   })
 
   test('a plan needs --delete-data to override a change from an earlier release', async () => {
