@@ -207,11 +207,12 @@ export async function resetSpec(
   // A corrupt cache is replaced too.
   const known = await readSpecCache(store, name).catch(rethrowTooNew)
   const history = base && known?.base && withSuperseded(known, known.base, base)
+  const hasHistory = known?.base && known.base.lineage === base?.lineage && !known.isFromFile
   if (base) await storeRecords(store, name, base)
   await store.put(keys.clusterSpec(name), writeCluster(cluster))
   await writeSpecCache(store, name, {
     superseded: history?.superseded ?? (base && formerValues(base)),
-    firstRevision: known?.base && !known.isFromFile ? known.firstRevision : base?.revision,
+    firstRevision: hasHistory ? known.firstRevision : base?.revision,
     supersededFields: history?.supersededFields,
     ...cache,
     base: base ?? unnumbered(await localContent(store, { cluster })),

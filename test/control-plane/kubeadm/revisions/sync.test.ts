@@ -389,7 +389,7 @@ describe('two workstations at revision 1', () => {
 
     test('does not bring back a value that another operator has replaced', async () => {
       await first.edit((spec) =>
-        Object.assign(spec, { files: [{ path: '/etc/x', content: { fromEnv: 'X' } }] }),
+        Object.assign(spec, { files: [{ path: '/etc/x', roles: ['master'], content: { fromEnv: 'X' } }] }),
       )
       for (const [version, text] of ['old', 'new'].entries()) {
         await first.store.put(keys.inputs('shop'), inputsFormat.write({ inputs: { $X: { text, version } } }))
