@@ -81,7 +81,11 @@ test('a master serves a snapshot apart from its network, while the cluster works
   await inside(master, `sed -i s/OnActiveSec=5min/OnActiveSec=2s/ ${timer}; systemctl daemon-reload`)
   await eventually('its timer has removed it', 30_000, async () => expect(await leftOn(master)).toBe(''))
   expect(await backup('diff', ...on, '-n', 'shop')).toContain('Nothing in shop has changed')
-  await inside(master, 'systemctl stop "holdfast-open-*"; rm -r /var/lib/holdfast/open')
+  await inside(
+    master,
+    'systemctl stop "holdfast-open-*"; systemd-tmpfiles --remove --boot /etc/tmpfiles.d/holdfast-open-*',
+  )
+  expect(await inside(master, 'find /var/lib/holdfast/open /etc/tmpfiles.d -path "*open[-/]*"')).toBe('')
 })
 
 test('a file that is no snapshot leaves nothing on a master, and a worker is refused', async () => {
@@ -89,7 +93,7 @@ test('a file that is no snapshot leaves nothing on a master, and a worker is ref
   const folder = mkdtempSync(join(tmpdir(), 'hf-snapshot-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   writeFileSync(join(folder, 'bad.db'), 'hello\n')
-  // As a reboot leaves it.
+  // As an earlier release leaves it after a reboot.
   await inside(master, 'mkdir -p /var/lib/holdfast/open/0123456789abcdef')
   const diffOn = ({ id }) =>
     holdfast(['backup', 'diff', join(folder, 'bad.db'), '--cluster', clusterName, '-n', 'shop', '--on', id])

@@ -1,4 +1,5 @@
 import { stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
 import { etcdToolsFolder } from '../../../agent/command.ts'
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
@@ -20,7 +21,8 @@ const everyUnit = [...limits, 'PrivateNetwork=yes', 'KillSignal=SIGKILL']
 
 /**
  * The servers are transient systemd units that run the master's own binaries. They share a network namespace with only
- * a loopback interface. A timer stops them, even if this workstation goes away.
+ * a loopback interface. A timer stops them, even if this workstation goes away. A reboot ends the timer, so the next
+ * boot removes their data.
  */
 export async function onMaster(cloud: Cloud, master: string, id: string): Promise<ScratchHost> {
   const host = await cloud.host(master)
@@ -115,7 +117,9 @@ export async function onMaster(cloud: Cloud, master: string, id: string): Promis
 
 const servicesOf = (id: string): string[] =>
   ['restore', ...servers].map((name) => `${unitOf(id)}-${name}.service`)
-const deletion = (id: string) => ['rm', '-rf', `${parent}/${id}`] as const
+/** systemd-tmpfiles applies it at boot, before any service starts. It needs no agent. */
+const bootRuleOf = (id: string): string => `/etc/tmpfiles.d/${unitOf(id)}.conf`
+const deletion = (id: string) => ['rm', '-rf', `${parent}/${id}`, bootRuleOf(id)] as const
 
 async function remove(host: Host, id: string): Promise<void> {
   // This fails for units that are not running.
@@ -123,7 +127,7 @@ async function remove(host: Host, id: string): Promise<void> {
   await host.run(deletion(id))
 }
 
-/** Also removes directories left over from before a reboot. @throws HoldfastError `snapshot-not-opened` */
+/** Also removes directories that an earlier release left behind at a reboot. @throws HoldfastError `snapshot-not-opened` */
 async function createFolder(host: Host, id: string, sizeBytes: number): Promise<void> {
   await host.run(['install', '-d', '-m', '700', parent])
   const folders = (await host.run(['ls', parent])).stdout.split('\n')
@@ -142,6 +146,9 @@ async function createFolder(host: Host, id: string, sizeBytes: number): Promise<
   // Not a script, because a systemd reload garbles `$` and `;` in a transient unit.
   const stopping = `--property=ExecStartPre=-systemctl stop ${servicesOf(id).join(' ')}`
   await host.run(['systemd-run', '--quiet', '--collect', ...timer, stopping, ...deletion(id)])
+  await host.writeFile(bootRuleOf(id), `R! ${parent}/*\nr! ${bootRuleOf(id)}\n`, { mode: 0o644 })
+  // The rule must survive any power loss that the data survives.
+  await host.run(['sync', bootRuleOf(id), dirname(bootRuleOf(id))])
   await host.run(['install', '-d', '-m', '700', `${parent}/${id}`])
 }
 
