@@ -248,6 +248,20 @@ describe('backup delete', () => {
     manual = await backUp(1, { manual: true })
   })
 
+  test('deletes an automatic backup once the retention has been shortened, which alone deletes nothing', async () => {
+    const [old] = [await backUp(6), await backUp(4)]
+    expect(await remove(old.id, '--yes')).toMatchObject({ code: 2 })
+    await use({ ...bucket.spec, retention: { hourly: 1, daily: 0, weekly: 0 } })
+    await backUp(0.5)
+    const before = files()
+
+    await (await backupsByName(operation, 'try')).prune('try', old.uuid)
+    expect(files()).toEqual(before)
+
+    expect(await remove(old.id, '--yes')).toMatchObject({ code: 0 })
+    expect(files()).toEqual(before.filter((name) => !name.includes(old.id)))
+  })
+
   test('names the loss, and deletes every copy only with --yes', async () => {
     const other = await backUp(3)
     expect(await remove(manual.id)).toMatchObject({

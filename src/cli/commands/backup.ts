@@ -46,7 +46,7 @@ export function registerBackup(program: CliCommand, cli: Cli): void {
       printBackups(cli, options, await cli.operate(options, (operation) => listBackups(operation, name)))
     })
   backup
-    .subcommand('delete <BACKUP>', 'Delete a manual backup and its copies. Without --yes, show what is lost.')
+    .subcommand('delete <BACKUP>', 'Delete a backup and its copies. Without --yes, show what is lost.')
     .option('-y, --yes', 'delete the backup')
     .withOutput()
     .run((options, id: string) => deleteCopies(cli, options, id))

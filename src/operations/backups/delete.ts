@@ -1,8 +1,12 @@
 import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
+import { retentionOf } from '../../spec/backups.ts'
 import { type Backup, byAge, failIfUnreadable } from '../../state/backups/backup.ts'
 import { readDestination } from '../../state/backups/destination.ts'
 import { openAsOperator } from '../../state/backups/operator.ts'
+import { expiredBackups } from '../../state/backups/retention.ts'
+import type { BackupStore } from '../../state/backups/store.ts'
+import { tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { restoringFormat, undoFormat } from '../../state/store/marks.ts'
 import { readRecord } from '../../state/store/store.ts'
@@ -15,7 +19,7 @@ export interface DeletedBackup {
 }
 
 /**
- * Warns about what is lost with a manual backup and, with `apply`, deletes its copies. A copy that cannot be deleted
+ * Warns about what is lost with a backup and, with `apply`, deletes its copies. A copy that cannot be deleted
  * does not block the others, because a bucket may deny deletion on purpose.
  * @throws HoldfastError `backup-not-found`, `backups-unavailable`, `invalid-input`, before anything is deleted
  */
@@ -42,11 +46,14 @@ export async function deleteBackup(
       remedy: `List them with \`holdfast backup list ${cluster}\`.`,
     })
   }
-  if (found.some((one) => !one.backup.manual))
+  const isUnneeded = await unneededBy(operation, cluster)
+  const beside = (store: BackupStore): Backup[] =>
+    all.flatMap((one) => (one.store === store ? one.backup : []))
+  if (found.some((one) => !one.backup.manual && !isUnneeded(one.backup, beside(one.store))))
     throw new InvalidInputError(
       `${id} is an automatic backup`,
       [],
-      'It expires according to `backups.retention`.',
+      'It expires according to `backups.retention`. To delete it earlier, shorten that first.',
     )
   await refuseInUse(operation, backup)
   warn(
@@ -63,6 +70,22 @@ export async function deleteBackup(
     copies.push({ location: copy.onMaster ?? store.location, deleted: apply && error === undefined, error })
   }
   return { backup, copies }
+}
+
+/** Whether an automatic backup would have expired if it had been taken with the retention that is declared now. */
+async function unneededBy(
+  { store }: Operation,
+  cluster: string,
+): Promise<(backup: Backup, among: readonly Backup[]) => boolean> {
+  // Manual backups can be deleted without a readable spec.
+  const declared = await tryReadDeclared(store, cluster).catch(() => undefined)
+  if (!declared) return () => false
+  const retention = retentionOf(declared.declaration.cluster.spec)
+  return ({ uuid, id }, among) =>
+    expiredBackups(
+      among.map((one) => ({ ...one, retention })),
+      Date.now(),
+    ).some((one) => one.uuid === uuid && one.id === id)
 }
 
 async function refuseInUse({ store }: Operation, { cluster, id }: Backup): Promise<void> {

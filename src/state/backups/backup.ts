@@ -35,7 +35,7 @@ export interface Backup {
   secretsKeys?: string[]
   /** Taken on request, so it is never removed automatically. */
   manual: boolean
-  /** The retention that the cluster declared. The newest backup's applies, even after the cluster is deleted. */
+  /** The retention that the cluster declared. The newest backup's applies too, if it keeps this one longer. */
   retention?: Retention
   /** The stored snapshot. Missing in version 1, whose snapshots are not encrypted. */
   encrypted?: Encrypted

@@ -76,7 +76,8 @@ export function bucketObjects(
     const reason = `S3 returned ${[status, code, message].filter(Boolean).join(' ')}`
     if (status !== 507 && !/quota|no space/i.test(code + message)) return unavailable(reason)
     return new HoldfastError('backups-full', `Not enough space for a backup in ${location}: ${reason}`, {
-      remedy: 'Free some space there, or keep fewer backups with spec.backups.retention.',
+      remedy:
+        'Free some space there, or shorten spec.backups.retention and remove old backups with `holdfast backup delete`.',
     })
   }
 

@@ -161,7 +161,8 @@ export function filesIn(folder: string): BackupSource {
 export function diskFullError(location: string, error: unknown): HoldfastError | undefined {
   if (!isErrno(error, 'ENOSPC', 'EDQUOT')) return undefined
   return new HoldfastError('backups-full', `Not enough space for a backup in ${location}: the disk is full`, {
-    remedy: 'Free some space there, or keep fewer backups with spec.backups.retention.',
+    remedy:
+      'Free some space there, or shorten spec.backups.retention and remove old backups with `holdfast backup delete`.',
     cause: error,
   })
 }

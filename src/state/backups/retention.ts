@@ -1,5 +1,5 @@
 import { defaultRetention } from '../../spec/backups.ts'
-import type { EtcdName } from '../../spec/types.ts'
+import type { EtcdName, Retention } from '../../spec/types.ts'
 import { type Backup, byAge } from './backup.ts'
 import { lineagesOf, seriesOf } from './lineage.ts'
 
@@ -45,16 +45,34 @@ export function expiredBackups<T extends Dated>(backups: readonly T[], nowMs: nu
     past.filter(({ manual, takenAt }) => manual || nowMs - Date.parse(takenAt) <= allKeptMs),
   )
   for (const series of lineagesOf(past)) {
-    const newestOfEach = (partOf: (backup: T) => number): T[] =>
-      [...Map.groupBy(series, partOf).values()].flatMap((part) => part.slice(0, 1))
-    const retention = series[0]?.retention ?? defaultRetention
-    const ofPeriods = periods.flatMap(({ name, ms }) =>
-      newestOfEach(({ takenAt }) => Math.floor(Date.parse(takenAt) / ms)).slice(0, retention[name]),
-    )
-    // The last one before each restore or recovery.
-    for (const backup of [...ofPeriods, ...newestOfEach(({ generation }) => generation)]) staying.add(backup)
+    const [latest] = series
+    if (!latest) continue
+    const byRetention = Map.groupBy(series, (one) => periods.map(({ name }) => retentionIn(one)[name]).join())
+    const kept = [
+      ...keptBy(series, latest),
+      // Any master writes the latest backup, even one with outdated settings. So it can only extend the others' lives.
+      ...[...byRetention.values()].flatMap((some) => keptBy(some, latest)),
+      // The last one before each restore or recovery.
+      ...newestOfEach(series, ({ generation }) => generation),
+    ]
+    for (const backup of kept) staying.add(backup)
   }
   return past.filter((backup) => !staying.has(backup))
+}
+
+const retentionIn = ({ retention }: Dated): Retention => retention ?? defaultRetention
+
+const newestOfEach = <T>(newestFirst: readonly T[], partOf: (backup: T) => number): T[] =>
+  [...Map.groupBy(newestFirst, partOf).values()].flatMap((part) => part.slice(0, 1))
+
+/** What the first backup's retention keeps. Each period from then until the series' latest backup counts as one. */
+function keptBy<T extends Dated>(newestFirst: readonly T[], latest: T): T[] {
+  const [first = latest] = newestFirst
+  return periods.flatMap(({ name, ms }) => {
+    const periodOf = ({ takenAt }: T): number => Math.floor(Date.parse(takenAt) / ms)
+    const count = retentionIn(first)[name] - (periodOf(latest) - periodOf(first))
+    return newestOfEach(newestFirst, periodOf).slice(0, Math.max(0, count))
+  })
 }
 
 export interface EvictionFacts<T> {
@@ -107,7 +125,7 @@ function gapWithout(backup: Dated, newestFirst: readonly Dated[], nowMs: number)
   return older ? ageOf(older) / ageOf(newer) : Number.POSITIVE_INFINITY
 }
 
-/** The backups whose retention policy applies to their series. */
+/** The backups whose retention is the minimum for their series. */
 export function newestOfSeries<T extends Dated>(backups: readonly T[], nowMs: number): T[] {
   const past = backups.filter((backup) => !isFromFuture(backup, nowMs)).sort(byAge)
   return [...Map.groupBy(past, seriesOf).values()].flatMap((series) => series.slice(0, 1))

@@ -35,6 +35,29 @@ test('what an operator asked for stays, and so does the newest of each etcd and 
   expect(expiredBackups([backup(181), older, byHand, events, formerCluster], now)).toEqual([older])
 })
 
+test('a shorter retention does not apply to earlier backups, which expire as they would have', () => {
+  const [long, short] = [14, 2].map((daily) => ({ retention: { hourly: 0, daily, weekly: 0 } }))
+  const daysAgo = (days: number, change: Partial<Backup>) => backup(days * 1440, change)
+  function daysKeptAfter(days: number, later = short): number[] {
+    const all = Array.from({ length: 30 }, (_, at) => daysAgo(at, at < days ? later : long))
+    const expired = expiredBackups(all, now)
+    expect(
+      expiredBackups(
+        all.filter((one) => !expired.includes(one)),
+        now,
+      ),
+    ).toEqual([])
+    return all.flatMap((one, at) => (expired.includes(one) ? [] : at))
+  }
+
+  expect(daysKeptAfter(1)).toEqual([...Array(14).keys()])
+  expect(daysKeptAfter(10)).toEqual([0, 1, 10, 11, 12, 13])
+  expect(daysKeptAfter(14)).toEqual([0, 1])
+  // A master that has missed the setting uses the default.
+  expect(daysKeptAfter(1, {})).toEqual(expect.arrayContaining([...Array(14).keys()]))
+  expect(daysKeptAfter(1, { retention: { hourly: 0, daily: 20, weekly: 0 } })).toHaveLength(20)
+})
+
 test('the last backup before a restore stays', () => {
   const [last, older] = [backup(190), backup(200)]
 
