@@ -1,13 +1,10 @@
-import { execFileSync, execSync } from 'node:child_process'
+import { execSync, spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import {
-  excludingKubernetes,
-  installAdvice,
-  listRepositories,
-} from '../../../src/control-plane/kubeadm/host/packages.ts'
+import { installAdvice, listRepositories } from '../../../src/control-plane/kubeadm/host/packages.ts'
+import { excludingKubernetes } from '../../../src/control-plane/kubeadm/reboot/dnf-excludes.ts'
 
 /** Runs the advice as printed, with stand-ins for the package managers. */
 function follow(manager: 'apt' | 'dnf', name: string, text: string) {
@@ -57,18 +54,35 @@ test('an unknown repository layout is left to the administrator', () => {
   expect(follow('apt', 'k8s.list', 'deb http://mirror.example/all /\n').advice).toMatch(/^[^`]*repository/)
 })
 
-test.each([
-  ['dnf -y upgrade', '--exclude=kubeadm,kubectl,kubelet -y upgrade\n'],
-  ['yum update "a b"', '--exclude=kubeadm,kubectl,kubelet update a b\n'],
-  ['sh -c "dnf upgrade"', '--exclude=kubeadm,kubectl,kubelet upgrade\n'],
-  ['command -v dnf5 || echo none', 'none\n'],
-])('a patch leaves the Kubernetes packages alone: %s', (patch, expected) => {
-  const dir = mkdtempSync(join(tmpdir(), 'patch-'))
-  for (const program of ['dnf', 'yum'])
-    writeFileSync(join(dir, program), '#!/bin/sh\necho "$@"', { mode: 0o755 })
-  const script = `${excludingKubernetes(join(dir, 'wrappers'))}\n${patch}`
-  const run = () =>
-    execFileSync('sh', ['-c', script], { encoding: 'utf8', env: { PATH: `${dir}:/usr/bin:/bin` } })
+const excluded = 'holdfast-patch,kubeadm,kubectl,kubelet'
 
-  expect([run(), run()]).toEqual([expected, expected])
+function patchWith(config: string, patch: string) {
+  const file = join(mkdtempSync(join(tmpdir(), 'patch-')), 'dnf.conf')
+  writeFileSync(file, config)
+  const script = `${excludingKubernetes(config, file)}\n(${patch})`
+  const { stdout, status } = spawnSync('sh', ['-c', script], {
+    encoding: 'utf8',
+    env: { PATH: '/usr/bin:/bin', file },
+  })
+  return { stdout, status, after: readFileSync(file, 'utf8') }
+}
+
+test.each([
+  ['[main]\nbest=1\n', `[main]\nexcludepkgs=${excluded}\nbest=1\n`],
+  ['[main]\nexclude = kernel*\n  zsh\n', `[main]\nexclude = kernel*\n ${excluded}\n  zsh\n`],
+  ['[main]\n[repo]\nexclude=a\n', `[main]\nexcludepkgs=${excluded}\n[repo]\nexclude=a\n`],
+])('dnf’s own configuration excludes the Kubernetes packages during a patch: %j', (config, during) => {
+  expect(patchWith(config, 'cat "$file"; exit 3')).toEqual({ stdout: during, status: 3, after: config })
+})
+
+test('the exclusion is removed after a signal or a crash, and the patch’s own edits stay', () => {
+  expect(patchWith('[main]\n', 'echo best=1 >>"$file"; kill $$').after).toBe('[main]\nbest=1\n')
+
+  const { after: crashed } = patchWith('[main]\n', 'kill -KILL $$')
+
+  expect(patchWith(crashed, 'grep -c kubelet "$file"')).toEqual({
+    stdout: '1\n',
+    status: 0,
+    after: '[main]\n',
+  })
 })

@@ -123,19 +123,6 @@ export async function holdPackages(host: Host, names: readonly string[]): Promis
   if (names.length > 0) await host.run(['apt-mark', 'hold', ...names])
 }
 
-/**
- * Shell code after which dnf skips the Kubernetes packages, also in scripts. dnf has no hold without a plugin, so this
- * puts wrappers first in the PATH. `--exclude` adds to the host's own excludes.
- */
-export const excludingKubernetes = (folder: string): string => `wrappers=${quote(folder)}
-for name in dnf dnf5 yum; do
-  real=$(command -v $name) || continue
-  mkdir -p "$wrappers" &&
-    printf '#!/bin/sh\\nexec "%s" --exclude=kubeadm,kubectl,kubelet "$@"\\n' "$real" >"$wrappers/$name" &&
-    chmod 755 "$wrappers/$name" || exit
-done
-export PATH="$wrappers:$PATH"`
-
 /** Buffers the output, because a package manager that writes to a dropped connection would die halfway. */
 const undisturbed = 'said=$("$@" 2>&1 </dev/null) || { echo "$said" >&2; exit 1; }'
 

@@ -7,13 +7,15 @@ import {
   type RebootNode,
   survivesReboot,
 } from '../../../core/plan/reboot.ts'
-import { excludingKubernetes, holdPackages } from '../host/packages.ts'
+import { holdPackages } from '../host/packages.ts'
+import { readFiles } from '../host/read-files.ts'
 import { rebootCommand } from '../host/reboot-command.ts'
 import { readInstallation } from '../observe/installation.ts'
 import { drain, uncordonHosts } from '../steps/drain.ts'
 import { transferLeadership } from '../steps/members.ts'
 import { whileDrained } from '../steps/settings.ts'
 import { type ConnectedNode, connected, type StepContext } from '../steps/step-context.ts'
+import { dnfConfigFile, excludingKubernetes } from './dnf-excludes.ts'
 import { isRebootRequired, type RebootObservation, readBoot } from './observe.ts'
 import type { Turns } from './record.ts'
 import { untilBack } from './until-back.ts'
@@ -129,13 +131,12 @@ function withoutClients(
 
 const patchLog = '/var/log/holdfast-patch.log'
 const patchLock = '/run/holdfast-patch'
-const patchWrappers = '/run/holdfast-patch-bin'
 const patchTimeoutMs = 3_600_000
 
 /** The output goes to a file, because a package manager that writes to a dropped connection would die halfway. */
-const patchScript = `
+const patchScript = (dnfConfig: string | undefined): string => `
 (umask 077; : >${patchLog})
-${excludingKubernetes(patchWrappers)}
+${excludingKubernetes(dnfConfig)}
 (eval "$HOLDFAST_PATCH") >>${patchLog} 2>&1 </dev/null || { status=$?; tail -n 15 ${patchLog} >&2; exit $status; }`
 
 /** A patch runs to completion even if the command that started it was killed. */
@@ -157,10 +158,11 @@ async function unheldPackages(host: Host): Promise<string[]> {
  */
 async function runPatch(host: Host, patch: string, held: readonly string[]): Promise<void> {
   const release = async (): Promise<unknown> => held.length > 0 && host.run(['apt-mark', 'unhold', ...held])
+  const dnfConfig = (await readFiles(host, [dnfConfigFile])).get(dnfConfigFile)
   await holdPackages(host, held)
   try {
     // With `--close`, a daemon that the patch starts does not inherit the lock.
-    await host.run(['flock', '--close', patchLock, 'sh', '-c', patchScript], {
+    await host.run(['flock', '--close', patchLock, 'sh', '-c', patchScript(dnfConfig)], {
       env: { HOLDFAST_PATCH: patch, DEBIAN_FRONTEND: 'noninteractive' },
       timeoutMs: patchTimeoutMs,
     })
