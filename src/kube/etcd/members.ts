@@ -197,7 +197,7 @@ export function etcdMembers({ names, identity, masters }: EtcdAccess): EtcdMembe
   }
 }
 
-async function disarmNoSpace(leader: EtcdClient): Promise<void> {
+export async function disarmNoSpace(leader: EtcdClient): Promise<void> {
   for (const alarm of await leader.alarms()) if (alarm.type === 'NOSPACE') await leader.disarm(alarm)
 }
 

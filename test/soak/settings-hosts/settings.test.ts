@@ -3,7 +3,7 @@ import { parse } from 'yaml'
 import { podSettings } from '../../../src/control-plane/kubeadm/manifests/pod-settings.ts'
 import { masterManifests } from '../../../src/core/plan/host-node.ts'
 import { sh } from '../../e2e/support/administrator.ts'
-import { get, type Target, targetIn } from '../../e2e/support/client.ts'
+import { call, get, type Target, targetIn } from '../../e2e/support/client.ts'
 import { hostBed, watchForOutage } from '../../e2e/support/host-bed.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
@@ -217,4 +217,25 @@ test('the load balancers were told of each restart, and use every apiserver agai
     expect(await sh(host(letter), 'journalctl --no-pager --unit=holdfast-balancer')).toMatch(/enters drain/)
     await sh(host(letter), '! systemctl is-active --quiet holdfast-drain-limit')
   }
+})
+
+test('an update raises the quota of a full etcd, and writes succeed again', async () => {
+  const withQuota = (mib: number) => ({
+    etcd: { extraArgs: { 'quota-backend-bytes': String(mib * 2 ** 20) } },
+  })
+  await ensureCluster('abc')
+  await declare('abc', withQuota(32))
+  await bed.run(update)
+  const ballast = { metadata: { generateName: 'ballast-' }, data: { text: 'x'.repeat(900_000) } }
+  const write = () => call(target, 'POST', '/api/v1/namespaces/default/configmaps', ballast, 20_000)
+  await eventually('etcd stays full', 300_000, async () => {
+    for (let count = 0; count < 40 && (await write()).status === 201; count++);
+    expect((await bed.start(['validate', 'cluster', 'farm', '--quick'])).said).toMatch(/MiB are\s+in\s+use/)
+  })
+
+  await declare('abc', withQuota(256))
+  await bed.run(update)
+
+  expect((await write()).status).toBe(201)
+  await expectNoSteps()
 })

@@ -4,9 +4,13 @@ import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { untilClear } from '../../../base/until.ts'
 import { ownApiserver } from '../../../core/plan/api-route.ts'
 import { type HostNode, isMaster, masterManifests } from '../../../core/plan/host-node.ts'
+import { isNearlyFull } from '../../../core/quorum/space.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
+import { disarmNoSpace } from '../../../kube/etcd/members.ts'
 import { writeClusterConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
+import { quotaIn } from '../../../kube/kubeadm/static-pod.ts'
 import { groupOf } from '../../../spec/master-groups.ts'
+import { andList } from '../../../spec/nearest.ts'
 import { changedSettings, fingerprintOf } from '../../../spec/settings/of-group.ts'
 import type { Role } from '../../../spec/types.ts'
 import {
@@ -129,6 +133,29 @@ export async function untilOthersWork(context: StepContext, name: string): Promi
   })
 }
 
+/**
+ * A full etcd rejects writes until its alarm is disarmed, even after the masters have got a higher quota.
+ * @throws HoldfastError `cluster-incomplete` if a member would raise the alarm again
+ */
+async function resumeWrites(context: StepContext, { etcd, facts }: ObservedCluster): Promise<void> {
+  const alarmed = etcd.statuses.find(({ status }) => status?.errors.some((text) => text.includes('NOSPACE')))
+  if (!alarmed) return
+  const full = etcd.statuses.filter(({ machine, status }) => {
+    const pods = facts.get(machine.id)?.pods
+    return !status || !pods?.etcd || isNearlyFull(status.dbSizeBytes, quotaIn(pods))
+  })
+  if (full.length > 0)
+    throw new HoldfastError(
+      'cluster-incomplete',
+      `etcd rejects writes, and is nearly full or unreachable on ${andList(full.map(({ machine }) => machine.id))}`,
+      {
+        remedy:
+          'Set a higher `quota-backend-bytes` in `etcd.extraArgs`, or delete objects and run `holdfast etcd defrag`. Then rerun the command.',
+      },
+    )
+  await disarmNoSpace((await context.etcd()).clients.of(alarmed.machine, 'main'))
+}
+
 /** Writes the settings that the masters have into kubeadm's configuration. */
 export async function recordSettings(context: StepContext): Promise<void> {
   const observed = await context.observe()
@@ -149,6 +176,7 @@ export async function recordSettings(context: StepContext): Promise<void> {
   const former = observed.recorded?.controlPlane?.edits ?? {}
   const { configuration, edits } = withChanges(observed.configuration, former, Object.fromEntries(changes))
   const digest = controlPlaneDigest(fingerprint)
+  await resumeWrites(context, observed)
   await (await context.api()).patch(configMapPath('kubeadm-config'), {
     data: {
       ClusterConfiguration: writeClusterConfiguration(configuration),
