@@ -199,3 +199,15 @@ test('what comes is announced, what goes is not', () => {
     'link set dev eth0 address 02:00:00:00:00:01',
   ])
 })
+
+test('nothing that its owner can put into a Service’s metadata is kept', () => {
+  const many = Array.from({ length: 1_000 }, (_, at) => `example.com/${at}`)
+  const metadata = {
+    name: 'a',
+    finalizers: many,
+    ownerReferences: many.map((name) => ({ name })),
+    annotations: { [addressAnnotation]: many.join() },
+  }
+
+  expect(JSON.stringify(trimService({ metadata, spec: { type: 'LoadBalancer' } })).length).toBeLessThan(1_000)
+})

@@ -4,6 +4,7 @@ import {
   folderToDelete,
   provisioner,
   refusalOf,
+  trimWaitingClaim,
   volumeFor,
   waitsForVolume,
 } from '../../../src/agent/addons/storage/volumes.ts'
@@ -106,4 +107,26 @@ describe('the name of a folder', () => {
       expect(parseClaimFolder(id)).toBeUndefined()
     },
   )
+})
+
+test.each([
+  {},
+  { selector: { matchLabels: { a: 'x'.repeat(9_000) } } },
+  { dataSourceRef: { kind: 'Snapshot', name: 'a' } },
+  { volumeMode: 'Block' },
+])('a large PVC is kept in a few bytes, and provisioned the same way (%#)', (spec) => {
+  const large = claim((one) => {
+    Object.assign(one.spec, spec)
+    Object.assign(one.metadata, { labels: { a: 'x'.repeat(9_000) } })
+    Object.assign(one.metadata.annotations, {
+      a: 'x'.repeat(9_000),
+      'volume.kubernetes.io/selected-node': 'a',
+    })
+  })
+
+  const kept = trimWaitingClaim(large)
+
+  expect(JSON.stringify(kept).length).toBeLessThan(1_000)
+  expect(kept.metadata.annotations).toEqual({ 'volume.kubernetes.io/selected-node': 'a' })
+  expect([volumeFor(kept), refusalOf(kept)]).toEqual([volumeFor(large), refusalOf(large)])
 })

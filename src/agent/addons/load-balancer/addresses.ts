@@ -37,22 +37,24 @@ interface ManagedFields {
 const wroteIngress = ({ manager, fieldsV1 }: ManagedFields): boolean =>
   manager === 'holdfast' && fieldsV1?.['f:status']?.['f:loadBalancer']?.['f:ingress'] !== undefined
 
+/** A Service's owner can write anything into the annotation. No address is this long. */
+const maxAddressLength = 64
+
 /** Trims a Service to the fields that are used; undefined if it cannot have an external address. */
 export function trimService({ metadata = {}, spec = {}, status = {} }: Service): Service | undefined {
   const { type, externalTrafficPolicy, loadBalancerClass, loadBalancerIP, externalIPs } = spec
   if (type !== 'LoadBalancer' && !externalIPs?.length) return undefined
-  const {
-    labels: _,
-    managedFields,
-    annotations,
-    ...identity
-  } = { managedFields: [] as ManagedFields[], ...metadata }
+  const { name, namespace, uid, resourceVersion, creationTimestamp, deletionTimestamp } = metadata
+  const { managedFields, annotations } = { managedFields: [] as ManagedFields[], ...metadata }
   const isUnmarked = !status.conditions?.some((condition) => condition.type === addressCondition)
   const traced =
     isUnmarked && managedFields.some(wroteIngress) ? status.loadBalancer?.ingress?.[0]?.ip : undefined
   const given = annotations?.[addressAnnotation] ?? traced
   return {
-    metadata: { ...identity, annotations: given ? { [addressAnnotation]: given } : {} },
+    metadata: {
+      ...{ name, namespace, uid, resourceVersion, creationTimestamp, deletionTimestamp },
+      annotations: given ? { [addressAnnotation]: given.slice(0, maxAddressLength) } : {},
+    } as NonNullable<Service['metadata']>,
     spec: { type, externalTrafficPolicy, loadBalancerClass, loadBalancerIP, externalIPs },
     status,
   }

@@ -15,8 +15,8 @@ import {
   nodeOf,
   refusalOf,
   selectedNode,
+  trimWaitingClaim,
   volumesIn,
-  waitsForVolume,
 } from './volumes.ts'
 
 /** Node annotation: the PVs whose directories the node has deleted. Only the coordinating master may delete PVs. */
@@ -50,7 +50,7 @@ export const nodeStorage: Addon = {
           if (refusal === undefined) return createVolume(await duty.api(), claim, node)
           await warn('PersistentVolumeClaim', claim, refusal)
         }),
-      only(waitsForVolume),
+      trimWaitingClaim,
     )
     runController<PersistentVolume>(
       duty,

@@ -7,7 +7,7 @@ import { ignoreKubeReason } from '../../../kube/api/api-transport.ts'
 import { createWarningEvent } from '../../../kube/api/kubernetes-event.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../../kube/api/objects.ts'
 import { command } from '../../command.ts'
-import { type Duty, forEach, only, runController } from '../../controller.ts'
+import { type Duty, forEach, runController } from '../../controller.ts'
 import { type Addon, type Manifest, warningEvents } from '../addon.ts'
 import { sharedFolder } from './claim-folder.ts'
 import {
@@ -16,8 +16,8 @@ import {
   folderToDelete,
   provisioner,
   refusalOf,
+  trimWaitingClaim,
   volumeFor,
-  waitsForVolume,
 } from './volumes.ts'
 
 const deleteTimeoutMs = 600_000
@@ -51,7 +51,7 @@ function serve(duty: Duty): void {
         if (refusal === undefined) return await createVolume(await duty.api(), claim)
         await warn('PersistentVolumeClaim', claim, refusal)
       }),
-    only(waitsForVolume),
+    trimWaitingClaim,
   )
   runController(
     duty,

@@ -9,6 +9,7 @@ export const provisioner = 'holdfast.dev/shared-folder'
 export const dataLost = 'holdfast.dev/data-lost'
 /** The node that the scheduler chose for a WaitForFirstConsumer PVC. */
 export const selectedNode = 'volume.kubernetes.io/selected-node'
+const maxNodeNameLength = 253
 const provisionedBy = 'pv.kubernetes.io/provisioned-by'
 
 /** Kubernetes annotates a PVC with the provisioner's name when it needs a volume. */
@@ -17,6 +18,39 @@ export const waitsForVolume = ({ metadata, spec, status }: PersistentVolumeClaim
   metadata.deletionTimestamp === undefined &&
   status?.phase === 'Pending' &&
   !spec?.volumeName
+
+/** Trims a PVC to the fields that provisioning uses; undefined if it needs no volume. Its owner can make it large. */
+export function trimWaitingClaim(claim: PersistentVolumeClaim): PersistentVolumeClaim | undefined {
+  if (!waitsForVolume(claim)) return undefined
+  const { name, namespace, uid, annotations } = claim.metadata ?? {}
+  const {
+    accessModes = [],
+    resources,
+    storageClassName,
+    volumeMode,
+    selector,
+    dataSource,
+    dataSourceRef,
+  } = claim.spec ?? {}
+  const [node, storage] = [annotations?.[selectedNode], resources?.requests?.['storage']]
+  return {
+    metadata: {
+      name,
+      namespace,
+      uid,
+      annotations: node && node.length <= maxNodeNameLength ? { [selectedNode]: node } : {},
+    },
+    spec: {
+      accessModes: [...new Set(accessModes)],
+      resources: { requests: { storage } },
+      storageClassName,
+      volumeMode,
+      // Only their presence matters.
+      selector: selector && {},
+      dataSource: (dataSource ?? dataSourceRef) && { kind: '', name: '' },
+    },
+  } as PersistentVolumeClaim
+}
 
 /** Why a PVC cannot be provisioned, as a message for its owner. */
 export function refusalOf({ spec }: PersistentVolumeClaim): string | undefined {
