@@ -148,3 +148,12 @@ test('an etcd cluster that only some resources use is listed as not checked', as
   })
   expect([seenWith(), withEventsAt('https://127.0.0.1:2379')].flatMap(otherEtcd)).toEqual([])
 })
+
+test('it fails if that etcd cluster has objects that a restore would need', () => {
+  const overrides = '/events#https://10.0.1.1:2379,/secrets#https://10.0.1.1:2379'
+  const pods = podWith('kube-apiserver', { 'etcd-servers-overrides': overrides })
+
+  expect(otherEtcd(seenWith({ facts: { a: { pods } } }))).toMatchObject([
+    { ok: false, reason: expect.stringMatching(/^backups do not contain \/secrets/) },
+  ])
+})

@@ -56,6 +56,9 @@ export function withoutDestination(observed: ObservedCluster, { spec }: ClusterS
   return [{ name, title: 'The masters keep their own backups', ...warned(risk) }]
 }
 
+/** Events expire, after an hour by default, and the holders of Leases recreate them. */
+const selfRenewing = /^((events\.k8s\.io)?\/events|coordination\.k8s\.io\/leases)#/
+
 /** Only if an apiserver keeps some resources, usually events, in another etcd cluster. Pure. */
 export function otherEtcd({ facts }: ObservedCluster): CheckResult[] {
   const overrides = [...facts.values()].flatMap(({ pods }) => {
@@ -66,6 +69,12 @@ export function otherEtcd({ facts }: ObservedCluster): CheckResult[] {
     return given.filter((one) => one.split(/[#;]/).some((url, at) => at > 0 && !main.includes(url)))
   })
   if (overrides.length === 0) return []
-  const why = `Holdfast neither examines nor backs up ${[...new Set(overrides)].join(', ')}`
-  return [{ name: 'other-etcd', title: 'Other etcd clusters are healthy and backed up', ...notChecked(why) }]
+  const lasting = [...new Set(overrides)].filter((one) => !selfRenewing.test(one))
+  const result =
+    lasting.length > 0
+      ? failed(
+          `backups do not contain ${lasting.join(', ')}. Back up that etcd cluster with \`etcdctl snapshot save\``,
+        )
+      : notChecked(`Holdfast does not examine ${[...new Set(overrides)].join(', ')}, which needs no backup`)
+  return [{ name: 'other-etcd', title: 'Other etcd clusters are healthy and backed up', ...result }]
 }
