@@ -1,6 +1,6 @@
 import { readdirSync, utimesSync } from 'node:fs'
 import { beforeEach, describe, expect, test } from 'vitest'
-import { storedSpecText } from '../../../../src/cli/print.ts'
+import { stamper, storedSpecText } from '../../../../src/cli/print.ts'
 import { settingsFile, specFile } from '../../../../src/control-plane/kubeadm/host/paths.ts'
 import { tryParseRevision, writeRevision } from '../../../../src/control-plane/kubeadm/host/revision.ts'
 import { settingsFormat } from '../../../../src/control-plane/kubeadm/host/settings.ts'
@@ -361,6 +361,17 @@ describe('two workstations at revision 1', () => {
       await expect(job(file)).rejects.toThrow('backups.interval: "40m" -> "20m"')
       await job(file, true)
       expect(stored().declaration).toContain('interval: 20m')
+    })
+
+    test('may be an export in JSON, but not one from before the cluster was restored', async () => {
+      const spec = await first.cluster()
+      const stamp = await stamper({ store: async () => first.store }, { output: 'json' }, [spec])
+      const file = JSON.stringify(stamp(spec))
+      await job(file.replace('"20m"', '"25m"'))
+      const restored = { ...stored(), lineage: 'another', revision: 1, authors: {} }
+      for (const name of 'abcd') hosts[name].write(specFile, writeRevision(restored))
+
+      await expect(job(file)).rejects.toThrow('backups.interval: "25m" -> "20m"')
     })
 
     test('needs no export once it has caught up with that change', async () => {
