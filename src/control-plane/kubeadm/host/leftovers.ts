@@ -3,7 +3,7 @@ import type { Host } from '../../../base/exec/host.ts'
 import { type Format, jsonFormat } from '../../../base/format.ts'
 import { mapOf, number, object, optional, string } from '../../../base/shape.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
-import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
+import { certificateFiles, inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import {
   dataFolderIn,
   flagsOf,
@@ -13,7 +13,6 @@ import {
   onHost,
   sharedPod,
 } from '../../../kube/kubeadm/static-pod.ts'
-import { deletedWithMaster } from '../manifests/needed-files.ts'
 import type { HostFacts } from './facts.ts'
 import * as paths from './paths.ts'
 import { parsePrinted, printing } from './read-files.ts'
@@ -120,7 +119,9 @@ const replacedKeys = [
 ].map((file) => `${paths.stateFolder}/before-*${inKubernetes(file)}`)
 
 /** Such as `admin.conf.old`, which Kubespray writes on every run. */
-const keyCopies = deletedWithMaster([]).flatMap((file) => (/\.(key|conf)$/.test(file) ? `${file}?*` : []))
+const keyCopies = [...certificateFiles, 'pki/sa.key'].map(
+  (file) => `${inKubernetes(file.replace(/\.crt$/, '.key'))}?*`,
+)
 
 /** Shell patterns for each kind of leftover. A spare needs the keys. Pure. */
 function patternsFor({ dataFolders, auditLogs, credentials }: MasterPaths, isSpare: boolean) {
