@@ -1,3 +1,4 @@
+import { exitCodes } from '../base/error-codes.ts'
 import type { Problem } from '../base/errors.ts'
 import { lossesAmong } from '../core/plan/consent.ts'
 import type { OutdatedMachine } from '../core/plan/machine-settings.ts'
@@ -24,13 +25,16 @@ export interface ShownPlan {
   command?: string
   /** Whether applying it included waiting until the cluster was ready. */
   isComplete?: boolean
+  /** The command's own work was to store the spec, and the plan only shows what comes next. */
+  isStored?: boolean
   /** For a deletion. */
   keepsVolumes?: boolean | undefined
   kept?: readonly KeptVolume[]
 }
 
 /**
- * Plans a change, applies it if the user confirmed it with `--yes`, and prints its steps.
+ * Plans a change, applies it if the user confirmed it with `--yes`, and prints its steps. A preview with errors
+ * exits as the change itself would.
  * @param unconfirmed the state that is reported without `--yes`
  */
 export async function planOrApply(
@@ -41,7 +45,12 @@ export async function planOrApply(
 ): Promise<void> {
   const plan = await cli.operate(options, (operation) => run(operation, options.yes ?? false))
   showPlan(cli, plan, options, !options.yes ? unconfirmed : plan.isComplete ? 'complete' : 'done')
+  const isPreview = !options.yes && unconfirmed !== 'declared' && !plan.isStored
+  if (isPreview && errorsIn(plan).length > 0) cli.exitCode = exitCodes.badInput
 }
+
+const errorsIn = ({ problems }: ShownPlan): Problem[] =>
+  problems.filter(({ severity }) => severity === 'error')
 
 /** Prints steps as `+ where: reason`, then the problems, then the next command. */
 function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, state: PlanState): void {
@@ -50,7 +59,7 @@ function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, state: Plan
   const outdated = plan.outdated?.map(({ machine, differences }) => ({ machine: machine.id, differences }))
   const lines = [
     ...(state === 'declared' ? [`Cluster ${colours.bold(cluster)} is declared but not created yet.`] : []),
-    headline(plan, options, state),
+    headline(plan, state),
     ...steps.flatMap((step, index) => [
       `  ${markOf(step, colours)} ${colours.bold(step.where)}: ${step.reason}${colours.dim(etcdAfter(step, quorum?.[index]))}`,
       ...(step.changes ?? []).map((change) => `      ${change}`),
@@ -94,11 +103,8 @@ function etcdAfter(step: PlanStep, line: QuorumLine | undefined): string {
   return ` (etcd ${isReplaced ? 'during this step' : 'afterwards'}: ${running} of ${voters} voters running, ${quorum ? `tolerates ${counted(mayLose, 'failure')}` : 'no quorum yet'})`
 }
 
-function headline(
-  { cluster, steps, keepsVolumes }: ShownPlan,
-  options: CommonOptions,
-  state: PlanState,
-): string {
+function headline(plan: ShownPlan, state: PlanState): string {
+  const { cluster, steps, keepsVolumes } = plan
   if (keepsVolumes) {
     return steps.length === 0
       ? `Cluster ${cluster} has no machines.`
@@ -106,34 +112,26 @@ function headline(
   }
   if (state === 'deletion') {
     return steps.length === 0
-      ? `Cluster ${cluster} was never created. Delete its spec with ${deleteCommand(cluster, options)}`
+      ? `Cluster ${cluster} was never created. Delete its spec with ${deleteCommand(cluster)}`
       : `This would delete cluster ${cluster}:`
   }
-  if (steps.length === 0) return `Cluster ${cluster} is up to date.`
+  if (steps.length === 0)
+    return `Cluster ${cluster} ${errorsIn(plan).length > 0 ? 'cannot be updated:' : 'is up to date.'}`
   return `${state === 'done' || state === 'complete' ? 'Done' : 'Planned'}: ${counted(steps.length, 'step')}`
 }
 
-/** Includes the given store, because another store may have a cluster with the same name. */
-const deleteCommand = (
-  cluster: string,
-  { state }: CommonOptions,
-  keepsVolumes = false,
-  consent = '',
-): string =>
-  `\`holdfast delete cluster ${cluster}${keepsVolumes ? ' --keep-volumes' : ''} --yes${consent}${state === undefined ? '' : ` --state ${state}`}\``
+const deleteCommand = (cluster: string, keepsVolumes = false, consent = ''): string =>
+  `\`holdfast delete cluster ${cluster}${keepsVolumes ? ' --keep-volumes' : ''} --yes${consent}\``
 
-function nextStep(
-  { cluster, problems, command, keepsVolumes }: ShownPlan,
-  options: CommonOptions,
-  state: PlanState,
-): string {
+function nextStep(plan: ShownPlan, options: CommonOptions, state: PlanState): string {
+  const { cluster, problems, command, keepsVolumes } = plan
   if (state === 'complete') return `Cluster ${cluster} is ready.`
   if (state === 'done')
     return `Wait until it is ready with \`holdfast validate cluster ${cluster} --wait 10m\`.`
   const consent = options.deleteData || lossesAmong(problems).length > 0 ? ' --delete-data' : ''
-  if (state === 'deletion') return `Delete it with ${deleteCommand(cluster, options, keepsVolumes, consent)}.`
+  if (state === 'deletion') return `Delete it with ${deleteCommand(cluster, keepsVolumes, consent)}.`
   const apply = `\`holdfast ${command ?? `update cluster ${cluster} --yes`}${consent}\``
-  const errors = problems.filter((problem) => problem.severity === 'error')
+  const errors = errorsIn(plan)
   if (errors.length === 0) return `Apply the plan with ${apply}.`
   if (errors.every(({ path }) => path === 'state'))
     return 'Create the cluster again with another state store.'

@@ -4,6 +4,8 @@ import { hostname, tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { outputFailed, writeOutputFiles } from '../../base/system/output-files.ts'
+import type { importer } from '../../features/importers/translate.ts'
+import type { replaceDeclared } from '../../operations/cluster/replace.ts'
 import type { ClusterSpec, InstanceGroupSpec } from '../../spec/types.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
@@ -53,23 +55,10 @@ async function editAndReplace(
       throw editorFailed(editor, exitStatus, 'Set EDITOR to an installed editor, such as EDITOR=nano.')
     return cli.io.out('Nothing was changed.\n')
   }
-  const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
-  const { importer } = await import('../../features/importers/translate.ts')
-  const { planCluster } = await import('../../operations/cluster/plan.ts')
   try {
     if (exitStatus !== 0) throw editorFailed(editor, exitStatus)
-    await planOrApply(cli, options, async (operation) => {
-      const sources = [await readInput(cli, file)]
-      const { problems } = await replaceDeclared(operation, {
-        sources,
-        cluster,
-        edited: documents,
-        importer: importer(),
-      })
-      await discard()
-      const planned = await planCluster(operation, cluster)
-      return { ...planned, problems: [...problems, ...planned.problems] }
-    })
+    const sources = [await readInput(cli, file)]
+    await replaceAndPlan(cli, options, { sources, cluster, edited: documents }, { onStored: discard })
   } catch (error) {
     throw existsSync(file) ? withKeptFile(error, file) : error
   }
@@ -127,21 +116,37 @@ Examples:
     .run(async (options: CommonOptions & FileOptions & { force?: boolean }) => {
       await cli.becomeRootFor(cli.givenName(undefined, options), options)
       const sources = await readSources(cli, options.filename ?? [])
-      const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
-      const { importer } = await import('../../features/importers/translate.ts')
-      const { planCluster } = await import('../../operations/cluster/plan.ts')
-      await planOrApply(cli, options, async (operation) => {
-        const { cluster, problems } = await replaceDeclared(operation, {
-          sources,
-          origin: cli.hasReadPipe
-            ? undefined
-            : [hostname(), ...sources.map(({ file }) => resolve(cli.io.cwd, file))].join('\n'),
-          force: options.force,
-          importer: importer({ ignore: options.ignore, name: options.name }),
-          cluster: cli.givenName(undefined, options),
-        })
-        const planned = await planCluster(operation, cluster)
-        return { ...planned, problems: [...problems, ...planned.problems] }
+      const origin = cli.hasReadPipe
+        ? undefined
+        : [hostname(), ...sources.map(({ file }) => resolve(cli.io.cwd, file))].join('\n')
+      const replacement = {
+        sources,
+        origin,
+        force: options.force,
+        cluster: cli.givenName(undefined, options),
+      }
+      await replaceAndPlan(cli, options, replacement, {
+        imported: { ignore: options.ignore, name: options.name },
       })
     })
+}
+
+async function replaceAndPlan(
+  cli: Cli,
+  options: CommonOptions,
+  replacement: Omit<Parameters<typeof replaceDeclared>[1], 'importer'>,
+  { imported, onStored }: { imported?: Parameters<typeof importer>[0]; onStored?: () => Promise<void> },
+): Promise<void> {
+  const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
+  const { importer } = await import('../../features/importers/translate.ts')
+  const { planCluster } = await import('../../operations/cluster/plan.ts')
+  await planOrApply(cli, options, async (operation) => {
+    const { cluster, problems } = await replaceDeclared(operation, {
+      ...replacement,
+      importer: importer(imported),
+    })
+    await onStored?.()
+    const planned = await planCluster(operation, cluster)
+    return { ...planned, problems: [...problems, ...planned.problems], isStored: true }
+  })
 }

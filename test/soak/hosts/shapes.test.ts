@@ -93,9 +93,8 @@ test('closed ports and other files are refused, and nothing changes', async () =
   await untilRunning(host('a'), { 'kube-apiserver': '--anonymous-auth=false' })
   const before = await state()
 
-  const { problems }: { problems: Problem[] } = JSON.parse(
-    await run([...convert.filter((word) => word !== '--yes'), '--output=json']),
-  )
+  const preview = await start([...convert.filter((word) => word !== '--yes'), '--output=json'])
+  const { problems }: { problems: Problem[] } = JSON.parse(preview.out)
   const { code, said } = await start(convert)
 
   expect(problems.filter(({ severity }) => severity === 'error').map(({ message }) => message)).toEqual([
@@ -105,7 +104,7 @@ test('closed ports and other files are refused, and nothing changes', async () =
     expect.stringMatching(/host-c cannot reach host-a on TCP port 2380/),
     expect.stringMatching(/host-c cannot reach host-b on TCP port 2380/),
   ])
-  expect(code, said).toBe(2)
+  expect([preview.code, code], said).toEqual([2, 2])
   expect(await state()).toEqual(before)
   for (const letter of 'ab') await sh(host(letter), 'nft delete table ip closed')
   await sh(host('c'), 'rm -r /etc/policy')
