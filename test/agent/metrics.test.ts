@@ -4,7 +4,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createServer } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
-import { kubeletCertificateSamples } from '../../src/agent/metrics/kubelet-certificates.ts'
+import {
+  kubeletCertificateSamples,
+  labelExpiry,
+  otherKubeletSamples,
+} from '../../src/agent/metrics/kubelet-certificates.ts'
 import { mastersDown } from '../../src/agent/metrics/own-metrics.ts'
 import { createAuthority, issueCertificate } from '../../src/state/pki/certificates.ts'
 
@@ -32,6 +36,35 @@ test.each([
   const samples = await kubeletCertificateSamples(file, server.address().port)
 
   expect(samples.map(([, seconds]) => Math.round((seconds - Date.now() / 1000) / 86_400))).toEqual(expected)
+})
+
+test("masters export a worker's certificate only while it is about to expire", async () => {
+  const node = { metadata: { name: 'w', labels: {} as Record<string, string> } }
+  let writes = 0
+  const api = {
+    get: async () => node,
+    list: async () => ({ items: [node] }),
+    async patch(_, { metadata }) {
+      writes++
+      const labels = Object.entries({ ...node.metadata.labels, ...metadata.labels })
+      node.metadata.labels = Object.fromEntries(labels.filter(([, value]) => value !== null))
+    },
+  } as never
+  const inDays = (days: number): number => Math.round(Date.now() / 1000) + days * 86_400
+  const exportedWith = async (...ends: number[]) => {
+    await labelExpiry(
+      api,
+      'w',
+      ends.map((end) => ['holdfast_certificate_expiry_timestamp_seconds', end]),
+    )
+    return [writes, (await otherKubeletSamples(api)).map(([, end, labels]) => [labels.file, end])]
+  }
+  const [late, soon] = [inDays(300), inDays(10)]
+
+  expect(await exportedWith(late)).toEqual([0, []])
+  expect(await exportedWith(late, soon)).toEqual([1, [['kubelet certificate on w', soon]]])
+  expect(await exportedWith(late, soon)).toEqual([1, [['kubelet certificate on w', soon]]])
+  expect(await exportedWith(late, late)).toEqual([2, []])
 })
 
 test('a master is down until its member votes and its apiserver is ready', () => {

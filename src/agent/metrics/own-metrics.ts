@@ -12,13 +12,14 @@ import type { Backup } from '../../state/backups/backup.ts'
 import { certificateInfo } from '../../state/pki/certificates.ts'
 import { parseKubeconfig } from '../../state/pki/kubeconfig.ts'
 import type { AgentEvent } from '../../state/store/events.ts'
-import { folders } from '../context.ts'
+import { adminConf, folders } from '../context.ts'
 import { smokeTestSamples } from '../duties/periodic-smoke-test.ts'
 import { readEtcdClientPki } from '../etcd/client-pki.ts'
 import { eventCounts, recordedEvents } from '../events/record.ts'
+import { ownApi } from '../node/own-api.ts'
 import { waiting } from '../program.ts'
 import { binSize } from '../workloads/protocol.ts'
-import { kubeletCertificateSamples } from './kubelet-certificates.ts'
+import { kubeletCertificateSamples, otherKubeletSamples } from './kubelet-certificates.ts'
 
 /** The cloud-specific inputs to a master's metrics. */
 export interface MetricsSource {
@@ -68,6 +69,7 @@ export function ownMetrics(
       ofBackups(),
       ofCertificates(),
       kubeletCertificateSamples(),
+      ready.then(async (isReady) => (isReady ? otherKubeletSamples(await ownApi(adminConf)()) : [])),
       ofStopped(),
       source.othersWaiting?.().then(ofWaiting) ?? Promise.resolve([]),
     ]

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import { timestamp } from '../../base/time-limit.ts'
 import {
+  certificateLabel,
   type Observations,
   renewAfterMs,
   reportAnnotation,
@@ -26,7 +27,10 @@ const isStuck = (): boolean => Object.keys(waiting).some((part) => part.startsWi
 /** @param text null removes the report @action keep-files */
 export async function writeReport(kubeconfig: string, node: string, text: string | null): Promise<void> {
   const api = await ownApi(kubeconfig)()
-  const labels = { [stuckLabel]: text !== null && isStuck() ? 'true' : null }
+  const labels = {
+    [stuckLabel]: text !== null && isStuck() ? 'true' : null,
+    ...(text === null && { [certificateLabel]: null }),
+  }
   await api.patch(nodePath(node), { metadata: { annotations: { [reportAnnotation]: text }, labels } })
 }
 

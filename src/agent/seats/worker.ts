@@ -9,6 +9,7 @@ import { type AgentContext, folders, kubeletConf } from '../context.ts'
 import { publishEvents, toKubernetes } from '../events/publish.ts'
 import { nodeFacts } from '../facts.ts'
 import { readIfThere, writeIfChanged } from '../files.ts'
+import { keepExpiryLabel } from '../metrics/kubelet-certificates.ts'
 import { ownApi } from '../node/own-api.ts'
 import { keepOwnNode } from '../node/own-node.ts'
 import { declaredNode, keepRegistered } from '../node/registration.ts'
@@ -50,6 +51,7 @@ export async function runWorker(context: AgentContext): Promise<void> {
   const { nodes } = keepOwnNode(context, kubeletConf)
   void keepRegistered(context, declaredNode(context, nodes))
   void rejoinWhenExpired(context)
+  void keepExpiryLabel(kubeletConf, context.identity.machineId)
 }
 
 /** @action boot-machine */

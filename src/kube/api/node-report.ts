@@ -11,6 +11,9 @@ export const reportAnnotation = 'holdfast.dev/observed'
 /** Only masters serve metrics, so they look for the other nodes whose agent needs an operator. */
 export const stuckLabel = 'holdfast.dev/agent-stuck'
 
+/** The same for a kubelet's certificate that expires within `certificateAlertDays`. Its value is that time, in Unix seconds. */
+export const certificateLabel = 'holdfast.dev/kubelet-certificate-expires'
+
 /** A field is missing if it does not apply, or could not be observed. */
 export const reportFormat = structFormat({
   at: string,

@@ -1,5 +1,5 @@
 import { repairDuty, repairPart, stuckPart } from '../../state/store/heartbeats.ts'
-import { repairReasons } from './names.ts'
+import { certificateAlertDays, repairReasons } from './names.ts'
 
 interface AlertedCluster {
   name: string
@@ -19,8 +19,6 @@ interface Alert {
   section: string
 }
 
-/** Agents renew certificates when a month or more is left. */
-const certificateDays = 21
 /** Allows for the backup's duration and for an agent's backup list being stale. */
 const backupSlackSeconds = 15 * 60
 
@@ -187,9 +185,9 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
     {
       alert: 'HoldfastCertificateExpires',
       severity: 'warning',
-      expr: `min by (file) (holdfast_certificate_expiry_timestamp_seconds{${own}}) - time() < ${certificateDays} * 86400`,
+      expr: `min by (file) (holdfast_certificate_expiry_timestamp_seconds{${own}}) - time() < ${certificateAlertDays} * 86400`,
       for: '15m',
-      summary: `{{ $labels.file }} expires within ${certificateDays} days.`,
+      summary: `{{ $labels.file }} expires within ${certificateAlertDays} days.`,
       section: 'certificates-are-expiring-or-have-expired',
     },
     {

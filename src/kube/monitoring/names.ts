@@ -37,7 +37,8 @@ export const metricHelp = {
   holdfast_seat_claimed_timestamp_seconds: 'Time at which this machine claimed its seat.',
   holdfast_seat_takeover_duration_seconds: 'Time from claiming the seat until the apiserver was ready.',
   holdfast_backup_timestamp_seconds: 'Time of the most recent backup.',
-  holdfast_certificate_expiry_timestamp_seconds: 'Expiry time of each certificate on this master.',
+  holdfast_certificate_expiry_timestamp_seconds:
+    "Expiry time of each certificate on this master, and of other kubelets' that expire soon.",
   holdfast_trial_result: '1 for the result of each step in the last smoke test.',
   holdfast_trial_timestamp_seconds: 'Time at which the last smoke test finished.',
   holdfast_recycle_bin_volumes:
@@ -48,3 +49,6 @@ export const metricHelp = {
 } as const
 
 export type MetricName = keyof typeof metricHelp
+
+/** Agents renew certificates when a month or more is left. */
+export const certificateAlertDays = 21

@@ -10,6 +10,7 @@ import { command } from '../../../agent/command.ts'
 import { leaveSlowDisk } from '../../../agent/etcd/slow-disk.ts'
 import { publishEvents, toKubernetes } from '../../../agent/events/publish.ts'
 import type { Identity } from '../../../agent/instance-provider.ts'
+import { keepExpiryLabel } from '../../../agent/metrics/kubelet-certificates.ts'
 import { serveMetrics } from '../../../agent/metrics/serve.ts'
 import { closePodNetwork } from '../../../agent/node/close-pod-network.ts'
 import { keepNetwork } from '../../../agent/node/keep-network.ts'
@@ -81,7 +82,7 @@ export async function runResident(): Promise<void> {
       recentBackups: () => backupsInFolder(backupsFolder).list(identity.cluster, ignoreUnreadable),
       othersWaiting: stuckOnOtherNodes,
     })
-  }
+  } else void keepExpiryLabel(inKubernetes('kubelet.conf'), node)
   await command('systemd-notify', ['--ready'], { env: { NOTIFY_SOCKET: process.env['NOTIFY_SOCKET'] ?? '' } })
 }
 
