@@ -12,7 +12,7 @@ import { backupsByName } from '../../src/operations/backups/store.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { refuseUnservable } from '../../src/operations/recovery/check-restore.ts'
 import { backupPrivateKey } from '../../src/state/backups/operator-key.ts'
-import { snapshotWith, stored } from '../state/backups/snapshot.ts'
+import { snapshotWith, snapshotWithAlarm, stored } from '../state/backups/snapshot.ts'
 import { take } from '../state/backups/take.ts'
 import { declare, testOperation } from './support.ts'
 
@@ -239,6 +239,13 @@ test('the objects have to fit the quota, but a full cluster that lost quorum get
   ])
   expect(await within(105_000, true)).toContain('quota')
   expect(await within(90_000, false)).toContain('quota')
+})
+
+test.each(['main', 'events'])('the data of etcd %s must not bring a CORRUPT alarm along', async (etcd) => {
+  const having = (alarm) => verdict(snapshotWithAlarm(alarm), [master()], { backup: { etcd } })
+
+  expect(await having('NOSPACE')).toBe('ok')
+  expect(await having('CORRUPT')).toMatch(/^backup-incompatible.*CORRUPT/)
 })
 
 test('the objects have to be where the apiservers look', async () => {

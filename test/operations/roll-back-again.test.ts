@@ -1,3 +1,6 @@
+import { createHash } from 'node:crypto'
+import { copyFileSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { HoldfastError } from '../../src/base/errors.ts'
 import {
@@ -7,6 +10,7 @@ import {
   type DataSurvey,
 } from '../../src/control-plane/control-plane.ts'
 import { decideRecovery } from '../../src/core/quorum/recovery.ts'
+import { readAdministrators, revokeAdministrators } from '../../src/kube/api/administrators.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import type { Operation } from '../../src/operations/operation.ts'
 import { openCluster } from '../../src/operations/operation.ts'
@@ -30,6 +34,9 @@ let prefix: string
 let taken: string[]
 /** What each attempt was to bootstrap. */
 let attempts: string[]
+/** The snapshot that the last attempt got. */
+let received: Buffer
+let downloads: number
 
 const copy = (generation: number, kind: DataCopy['kind'] = 'member'): DataCopy => ({
   kind,
@@ -61,7 +68,9 @@ function survey(): DataSurvey {
     async checkSpace() {
       if (room.isFull) throw new HoldfastError('member-not-rebuilt', 'no room')
     },
-    async rebuild([{ decision }]) {
+    async rebuild([{ decision }], { withSnapshot }) {
+      if (decision.from.backup)
+        received = await withSnapshot(decision.from.backup, async (file) => readFileSync(file))
       attempts.push(`${decision.do} ${decision.generation ?? decision.from.generation}`)
       throw new Error('interrupted')
     },
@@ -76,6 +85,7 @@ beforeEach(async () => {
   prefix = '/registry'
   taken = []
   attempts = []
+  downloads = 0
   await createCluster(bed.operation, declare())
   await givePki(bed.operation)
   backup = await take(bed.operation, new Date(), snapshotWith())
@@ -86,7 +96,19 @@ beforeEach(async () => {
     surveyData: async () => survey(),
     backUp: async () => ({ ...backup, id: `taken-${taken.push('main')}` }),
   }
-  const provider = { ...(await bed.operation.controlPlaneProvider('local')), open: async () => controlPlane }
+  const local = await bed.operation.controlPlaneProvider('local')
+  const store = await local.backups('try')
+  const withSnapshot: typeof store.withSnapshot = (one, use) =>
+    store.withSnapshot(one, (stored) => {
+      const file = join(bed.operation.home.dir, `download-${downloads++}.db`)
+      copyFileSync(stored, file)
+      return use(file).finally(() => rmSync(file))
+    })
+  const provider = {
+    ...local,
+    open: async () => controlPlane,
+    backups: async () => ({ ...store, withSnapshot }),
+  }
   operation = { ...bed.operation, controlPlaneProvider: async () => provider }
 })
 afterEach(() => bed.remove())
@@ -124,6 +146,42 @@ test.each([
     expect(await marks()).toEqual({})
   },
 )
+
+const leftovers = () => readdirSync(operation.home.dir).filter((name) => name.endsWith('.db'))
+
+test('a restore and a recovery download their snapshot once, and leave no copy', async () => {
+  await interrupt(restore)
+  expect([downloads, leftovers()]).toEqual([1, []])
+
+  etcd = { quorum: false, recorded: 1, copies: [] }
+  await interrupt(recover)
+  expect([downloads, leftovers()]).toEqual([2, []])
+})
+
+test('a snapshot admits no revoked kubeconfig by the time the masters get it', async () => {
+  const withHash = (database: Buffer, of = database) =>
+    Buffer.concat([database, createHash('sha256').update(of).digest()])
+  const former = `holdfast:administrators:${'0'.repeat(16)}`
+  const binding = (group: string) =>
+    snapshotWith({
+      'configmaps/a/notes': `${former} ${'x'.repeat(3 * 2 ** 20)}`,
+      'clusterrolebindings/holdfast:administrators': `Group ${group}`,
+    })
+  const api = { tryGet: async () => undefined, patch: async () => {} }
+  await revokeAdministrators({ api, store: operation.store, cluster: 'try' } as never)
+  const { group } = await readAdministrators(operation.store, 'try')
+  const restoring = async (snapshot: Buffer, afterMs: number) => {
+    backup = await take(bed.operation, new Date(Date.now() + afterMs), snapshot)
+    await interrupt(restore)
+    return received
+  }
+
+  expect((await restoring(withHash(binding(former)), 2000)).equals(withHash(binding(group)))).toBe(true)
+  // etcdutl must still notice a damaged snapshot.
+  const damaged = withHash(binding(former), Buffer.from('other'))
+  expect((await restoring(damaged, 4000)).equals(damaged)).toBe(true)
+  expect(leftovers()).toEqual([])
+})
 
 test('a check for room that needs the lock is left out of the plan', async () => {
   room = { isFull: true, canPreviewSpace: false }

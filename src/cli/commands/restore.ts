@@ -1,5 +1,6 @@
 import { resolve } from 'node:path'
 import type { BucketFlags } from '../../operations/backups/bucket-flags.ts'
+import type { Operation } from '../../operations/operation.ts'
 import { inUnits } from '../../state/store/heartbeats.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
@@ -39,8 +40,9 @@ export function registerRestore(program: CliCommand, cli: Cli): void {
     .run(async (options: RestoreOptions, argument?: string) => {
       const { checkLostCluster, openLostCluster } = await import('../../operations/recovery/lost-cluster.ts')
       const { recreateCluster } = await import('../../operations/recovery/recreate.ts')
+      const { keepingDownloads } = await import('../../operations/backups/downloads.ts')
       const inside = (path: string): string => resolve(cli.io.cwd, path)
-      await cli.operate(options, async (operation) => {
+      const restore = async (operation: Operation): Promise<void> => {
         const lost = await openLostCluster(operation, {
           folder: argument === undefined || argument.startsWith('s3://') ? argument : inside(argument),
           endpoint: options.endpoint,
@@ -70,6 +72,7 @@ export function registerRestore(program: CliCommand, cli: Cli): void {
         const destination = declaration.cluster.spec.backups?.destination
         if (destination) cli.io.out(`Its backups would get a directory of their own in ${destination}.\n`)
         cli.io.out('To create it, add --yes.\n')
-      })
+      }
+      await cli.operate(options, (operation) => keepingDownloads(operation, () => restore(operation)))
     })
 }

@@ -37,7 +37,8 @@ export interface SnapshotContents {
   sizeBytes: number
   /** A lower bound for the size after compaction and defragmentation. */
   liveBytes: number
-  hasAlarm: boolean
+  /** `etcdutl snapshot restore` keeps them. */
+  alarms: readonly ('NOSPACE' | 'CORRUPT')[]
   /** The prefixes that have a kube-system namespace. */
   prefixes: readonly string[]
   unreadable: readonly Unreadable[]
@@ -62,7 +63,7 @@ export interface Restore {
 type Master = Restore['masters'][number]
 
 export function restoreProblems(restore: Restore): Problem[] {
-  const rules = restore.isMain ? [quota, prefix, encryption, serviceRange, podRange] : [quota]
+  const rules = [corruption, quota, ...(restore.isMain ? [prefix, encryption, serviceRange, podRange] : [])]
   const found = restore.masters.flatMap((master) => rules.flatMap((rule) => rule(master, restore)))
   return withoutRepeats([...(restore.isMain ? version(restore) : []), ...found])
 }
@@ -82,12 +83,20 @@ function version({ kubernetesVersion, declaredVersion, masters }: Restore): Prob
   return [error('version', `it is from Kubernetes ${wrote}, and the cluster runs ${minorOf(runs)}`, remedy)]
 }
 
+/** The alarm does not say whether this member's data was the right one. */
+function corruption({ contents }: Master): Problem[] {
+  if (!contents.alarms.includes('CORRUPT')) return []
+  const message = "it contains etcd's CORRUPT alarm, so etcd would reject every read and write"
+  return [error('alarm', message, 'Use a backup from before the alarm.')]
+}
+
 const mebibytes = (bytes: number): number => Math.round(bytes / 2 ** 20)
 
 /** A cluster that was full when it lost quorum gets its own data back, so that its owner can delete objects. */
 function quota({ quotaBytes, contents }: Master, { replacesQuorum }: Restore): Problem[] {
-  const { sizeBytes, liveBytes, hasAlarm } = contents
-  const staysFull = (hasAlarm || sizeBytes > quotaBytes) && isNearlyFull(liveBytes, quotaBytes)
+  const { sizeBytes, liveBytes, alarms } = contents
+  const staysFull =
+    (alarms.includes('NOSPACE') || sizeBytes > quotaBytes) && isNearlyFull(liveBytes, quotaBytes)
   if (!(replacesQuorum ? staysFull : liveBytes > quotaBytes)) return []
   const message = `its objects take ${mebibytes(liveBytes)} MiB, so etcd would reject writes at its quota of ${mebibytes(quotaBytes)} MiB`
   return [error('quota', message, "Raise etcd's quota on every master first.")]

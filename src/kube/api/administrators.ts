@@ -21,7 +21,8 @@ export interface AdministratorsScope {
 
 const rbac = 'rbac.authorization.k8s.io'
 const bindings = `/apis/${rbac}/v1/clusterrolebindings`
-const bindingName = 'holdfast:administrators'
+export const bindingName = 'holdfast:administrators'
+export const groupPattern = /holdfast:administrators:[0-9a-f]{16}/g
 const newGroup = (): string => `${bindingName}:${randomBytes(8).toString('hex')}`
 
 const bindingOf = (group: string) => ({

@@ -5,7 +5,7 @@ import { decrypt } from '../encryption/decrypt.ts'
 import { type KmsRequest, kmsKeyIdOf, kmsRequestFor } from '../encryption/kms.ts'
 import type { KmsProvider, ProvidersOf } from '../encryption/providers.ts'
 import { storedResource } from '../encryption/stored-resource.ts'
-import { isTombstone } from './bolt.ts'
+import { type Element, isTombstone, keyValueFields } from './bolt.ts'
 import { openBuckets } from './database.ts'
 import { parseMessage } from './protobuf.ts'
 
@@ -69,17 +69,17 @@ export async function readContents(
       if (++count % revisionsPerTurn === 0) await setImmediate()
       const keyValue = parseMessage(stored)
       if (!keyValue) throw new Error('the database contains a corrupt revision')
-      const key = keyValue.bytes(1).toString()
+      const key = keyValue.bytes(keyValueFields.key).toString()
       if (seen.has(key)) continue
       seen.add(key)
       if (isTombstone(revision)) continue
       liveBytes += elementBytes + revision.length + stored.length
-      read(key, keyValue.bytes(5))
+      read(key, keyValue.bytes(keyValueFields.value))
     }
     return {
       sizeBytes: fstatSync(file).size,
       liveBytes,
-      hasAlarm: buckets.names.includes('alarm') && !buckets.entriesOf('alarm').next().done,
+      alarms: buckets.names.includes('alarm') ? [...buckets.entriesOf('alarm').flatMap(alarmIn)] : [],
       prefixes,
       unreadable: [...unreadable.values()],
       kmsUses: [...kmsUses.values()],
@@ -90,6 +90,9 @@ export async function readContents(
     closeSync(file)
   }
 }
+
+/** The key is an etcdserverpb.AlarmMember, whose last byte is its type. */
+const alarmIn = ({ key }: Element): SnapshotContents['alarms'] => [key.at(-1) === 2 ? 'CORRUPT' : 'NOSPACE']
 
 function counted<T extends { count: number }>(groups: Map<string, T>, id: string, first: T): T {
   const group = groups.get(id) ?? first

@@ -19,6 +19,7 @@ import {
 import { keys } from '../../state/store/keys.ts'
 import { changeRecord } from '../../state/store/store.ts'
 import type { Cluster, Operation } from '../operation.ts'
+import { withStored } from './downloads.ts'
 
 /** A backup's location, and its private key file if the key is not in HOLDFAST_HOME. */
 export interface BackupAccess {
@@ -44,7 +45,7 @@ export async function missingSecretsKeys(
   } catch (error) {
     const isLocked = error instanceof HoldfastError && error.code.startsWith('backup-key-')
     if (!isLocked || access.keyFile !== undefined) throw error
-    const needed = backup.secretsKeys ?? (await access.source.withSnapshot(backup, keyNamesIn))
+    const needed = backup.secretsKeys ?? (await withStored(operation, access.source, backup, keyNamesIn))
     if (!needed.some(isLacking)) return []
     throw new HoldfastError(
       error.code === 'backup-key-wrong' ? 'backup-key-wrong' : 'backup-key-missing',
@@ -137,19 +138,19 @@ export async function withPlainSnapshot<T>(
 
 /** @param key see `snapshotKey` */
 export async function withDecrypted<T>(
-  operation: Operation,
+  operation: Pick<Operation, 'home'>,
   backup: Backup,
   { source, key, file }: { source: BackupSource; key: string | undefined; file: string },
   use: (file: string) => Promise<T>,
 ): Promise<T> {
-  if (key === undefined || !backup.encrypted) return source.withSnapshot(backup, use)
+  if (key === undefined || !backup.encrypted) return withStored(operation, source, backup, use)
   const failure = (error: unknown): HoldfastError =>
     diskFullError(operation.home.dir, error) ??
     new HoldfastError('backup-damaged', `Backup ${backup.id} cannot be decrypted: ${messageOf(error)}`, {
       remedy: 'Check the key, or use another backup.',
     })
   try {
-    await source.withSnapshot(backup, (stored) =>
+    await withStored(operation, source, backup, (stored) =>
       unpackSnapshot(key, backup, stored, file).catch((error: unknown) => Promise.reject(failure(error))),
     )
     return await use(file)

@@ -41,7 +41,7 @@ export async function finishRestore(
   // One failure must not skip the other steps, or the backup.
   const orFail = (failure: string, action: (api: KubeApi) => Promise<unknown>): Promise<unknown> =>
     withAdminApi(cluster, action).catch((error: unknown) => failures.push(`${failure} (${messageOf(error)})`))
-  // This comes first, because until then the restored data decides which kubeconfigs and CAs are valid.
+  // This comes first, because the restored data may trust old CAs, or revoked kubeconfigs despite `withCurrentGroup`.
   await asStep(report, 'revoked', 'Wait for the API and reapply revocations', () =>
     whenApiResponds(operation, cluster, restored, async (api) => {
       await makeWritable(operation, cluster)

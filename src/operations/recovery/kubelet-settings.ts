@@ -1,13 +1,10 @@
-import { rm } from 'node:fs/promises'
-import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import { plainCopyIn } from '../../base/system/plain-copies.ts'
 import { masterFilesFormat } from '../../control-plane/kubeadm/manifests/master-files.ts'
 import { configMapIn } from '../../kube/etcd/stored-config-map.ts'
-import { diskFullError } from '../../state/backups/folder.ts'
-import { unpackSnapshot } from '../../state/backups/snapshot-file.ts'
 import { type ClusterState, recordIn } from '../../state/backups/state.ts'
 import { keys } from '../../state/store/keys.ts'
+import { withDecrypted } from '../backups/secrets.ts'
 import type { Operation } from '../operation.ts'
 import type { LostCluster } from './lost-cluster.ts'
 
@@ -17,30 +14,21 @@ import type { LostCluster } from './lost-cluster.ts'
  * @returns the lost cluster's records, with those settings among the master's files
  */
 export async function withKubeletSettings(
-  { home, report }: Pick<Operation, 'home' | 'report'>,
+  operation: Pick<Operation, 'home' | 'report'>,
   { state, backup, source, privateKey }: LostCluster,
 ): Promise<ClusterState> {
   const record = recordIn(state, keys.masterFiles)
   if (record === undefined) return state
-  const plain = plainCopyIn(home.dir)
-  const kubelet = await source
-    .withSnapshot(backup, async (stored) => {
-      if (backup.encrypted) await unpackSnapshot(privateKey, backup, stored, plain)
-      return configMapIn(backup.encrypted ? plain : stored, 'kube-system', 'kubelet-config')?.['kubelet']
-    })
-    .catch((cause: unknown) => {
-      throw (
-        diskFullError(home.dir, cause) ??
-        new HoldfastError('backup-damaged', `Backup ${backup.id} cannot be read: ${messageOf(cause)}`, {
-          remedy: 'Check the key, or use another backup with --backup.',
-          cause,
-        })
-      )
-    })
-    .finally(() => rm(plain, { force: true }))
+  const access = { source, key: privateKey, file: plainCopyIn(operation.home.dir) }
+  const kubelet = await withDecrypted(
+    operation,
+    backup,
+    access,
+    async (file) => configMapIn(file, 'kube-system', 'kubelet-config')?.['kubelet'],
+  )
   if (kubelet === undefined)
     warn(
-      report,
+      operation.report,
       "The backup's kubelet-config ConfigMap is missing or encrypted, so the hosts get default kubelet settings. To apply yours afterwards, run `kubeadm upgrade node phase kubelet-config` on each host, and restart its kubelet.",
     )
   const files = { ...masterFilesFormat.parse(record, `Backup ${backup.id}`), kubelet }

@@ -90,8 +90,8 @@ export function refuseDiverged(newest: Backup, all: readonly Backup[], state?: C
 }
 
 /**
- * The keys in the newest backup of this cluster, or of one that was restored in its place. Rotations and revocations
- * then stay in effect, but those of a copy that ran beside it do not apply.
+ * The keys in the newest backup of this cluster, or of one that was restored in its place, so that rotations and
+ * revocations stay in effect. A rehearsal that ran at the same time is ignored.
  * @param all the backups of etcd `main` under this cluster's name
  */
 export async function newerKeys(

@@ -25,6 +25,7 @@ import { restoringFormat } from '../../state/store/marks.ts'
 import { openMemoryStore } from '../../state/store/memory.ts'
 import type { StateStore } from '../../state/store/store.ts'
 import { type BucketFlags, bucketFromFlags } from '../backups/bucket-flags.ts'
+import { withStored } from '../backups/downloads.ts'
 import { backupsByName } from '../backups/store.ts'
 import type { Operation } from '../operation.ts'
 import { refuseNewerRecords } from '../records.ts'
@@ -82,7 +83,7 @@ export async function openLostCluster(operation: Operation, options: RestoreOpti
   const master = masterFilesFormat.tryParse(recordIn(then, keys.masterFiles) ?? '', `Backup ${backup.id}`)
   if (master && externalEtcdIn(master.pods, () => false)) throw externalEtcdError()
   // `verify` would trust a bucket's checksum, and damage would show only once the machines exist.
-  await source.withSnapshot(backup, async () => {})
+  await withStored(operation, source, backup, async () => {})
   const state = { ...then, ...(await newerKeys(backup, found.all, privateKey, operation.report)) }
   const declared = await declarationIn(state, backup.cluster)
   const { spec } = declared.cluster

@@ -17,11 +17,12 @@ import type { SecretsKey } from '../../state/pki/secrets-keys.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { HeldLock } from '../../state/store/lock.ts'
 import { type Restored, rebuiltFormat } from '../../state/store/marks.ts'
-import { adoptSecretsKeys, withPlainSnapshot } from '../backups/secrets.ts'
+import { adoptSecretsKeys } from '../backups/secrets.ts'
 import { backupsOf } from '../backups/store.ts'
 import { refuseLostLock } from '../lock.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { checkRestorable, refuseUnservableFile } from './check-restore.ts'
+import { withCurrentGroup } from './current-group.ts'
 import { type SortedBackups, sortBackups, unlessDoubtful } from './own-backups.ts'
 import { warnOfStaleRecords } from './stale-records.ts'
 import { generationsOf, readReserved, readUnfinished, reserveGenerations } from './unfinished.ts'
@@ -175,7 +176,7 @@ export async function rebuildEtcd(
     if (!isCurrent && !options.hasNewMachines) await warnOfStaleRecords(operation, cluster)
     if (!isCurrent) await operation.restoreHooks.beforeOlderData(operation, cluster, !options.hasNewMachines)
     await survey.rebuild(lost, {
-      withSnapshot: (backup, use) => withPlainSnapshot(operation, cluster, backup, access, use),
+      withSnapshot: (backup, use) => withCurrentGroup(operation, cluster, backup, access, use),
       checkOldData: async (file, where) =>
         refuseUnservableFile(
           operation.report,

@@ -1,6 +1,7 @@
 import { HoldfastError } from '../../base/errors.ts'
 import { type DataSurvey, isLost, type Repair } from '../../control-plane/control-plane.ts'
 import { findCopy } from '../../core/quorum/recovery.ts'
+import { keepingDownloads } from '../backups/downloads.ts'
 import { journalled } from '../journal.ts'
 import { withLockedCluster } from '../lock.ts'
 import { clusterOf, type Operation } from '../operation.ts'
@@ -58,37 +59,39 @@ export async function recoverCluster(
   name: string,
   options: RecoverOptions,
 ): Promise<{ isHeld: boolean }> {
-  const { cluster, restored, isHeld } = await withLockedCluster(
-    operation,
-    name,
-    async (cluster, lock) => {
-      const surveyNow = () => surveyData(operation, cluster, { chosen: options.from, gone: options.gone })
-      const plan = await planRecovery(operation, await surveyNow(), options.readBack)
-      const { move, salvage } = plan
-      options.show(plan)
-      if (move && plan.onlyMoves) {
-        await runRepair(operation, [...move.steps, ...move.finishing])
-        return { cluster, restored: undefined, isHeld: false }
-      }
-      // A restore that was killed early changed nothing, but left the agents paused.
-      if (!plan.survey.etcds.some(isLost)) await plan.survey.resume()
-      await forgetFailedAttempt(operation, plan.survey)
-      await refuseIfNeedless(operation, plan.survey, options.from)
-      if (salvage && !salvage.isExact && !options.acceptsLoss) throw inexactSalvage(name)
-      const lacking = await checkBackups(operation, cluster, plan.survey, options)
-      // Otherwise etcd would start on its old data. That moves the manifests, so the move is planned again.
-      if (move?.steps.length) await plan.survey.stop?.()
-      const moved = move?.steps.length ? await plan.survey.planMove?.() : move
-      await runRepair(operation, moved?.steps ?? [])
-      // The members have new URLs.
-      const survey = move?.steps.length ? await surveyNow() : plan.survey
-      const checked = survey === plan.survey ? lacking : undefined
-      const rebuild = () => rebuildEtcd(operation, cluster, survey, lock, { ...options, salvage, checked })
-      const restored = await journalled(operation.store, name, 'recover', rebuild)
-      await runRepair(operation, moved?.finishing ?? [])
-      return { cluster, restored, isHeld: (await survey.holdsControllers?.()) ?? false }
-    },
-    { spec: 'recovery' },
+  const { cluster, restored, isHeld } = await keepingDownloads(operation, () =>
+    withLockedCluster(
+      operation,
+      name,
+      async (cluster, lock) => {
+        const surveyNow = () => surveyData(operation, cluster, { chosen: options.from, gone: options.gone })
+        const plan = await planRecovery(operation, await surveyNow(), options.readBack)
+        const { move, salvage } = plan
+        options.show(plan)
+        if (move && plan.onlyMoves) {
+          await runRepair(operation, [...move.steps, ...move.finishing])
+          return { cluster, restored: undefined, isHeld: false }
+        }
+        // A restore that was killed early changed nothing, but left the agents paused.
+        if (!plan.survey.etcds.some(isLost)) await plan.survey.resume()
+        await forgetFailedAttempt(operation, plan.survey)
+        await refuseIfNeedless(operation, plan.survey, options.from)
+        if (salvage && !salvage.isExact && !options.acceptsLoss) throw inexactSalvage(name)
+        const lacking = await checkBackups(operation, cluster, plan.survey, options)
+        // Otherwise etcd would start on its old data. That moves the manifests, so the move is planned again.
+        if (move?.steps.length) await plan.survey.stop?.()
+        const moved = move?.steps.length ? await plan.survey.planMove?.() : move
+        await runRepair(operation, moved?.steps ?? [])
+        // The members have new URLs.
+        const survey = move?.steps.length ? await surveyNow() : plan.survey
+        const checked = survey === plan.survey ? lacking : undefined
+        const rebuild = () => rebuildEtcd(operation, cluster, survey, lock, { ...options, salvage, checked })
+        const restored = await journalled(operation.store, name, 'recover', rebuild)
+        await runRepair(operation, moved?.finishing ?? [])
+        return { cluster, restored, isHeld: (await survey.holdsControllers?.()) ?? false }
+      },
+      { spec: 'recovery' },
+    ),
   )
   if (restored) await finishRestore(operation, cluster, restored, isHeld)
   // Its control plane is opened again, because it may have read the old addresses.

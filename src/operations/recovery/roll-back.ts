@@ -12,6 +12,7 @@ import { undoFormat } from '../../state/store/marks.ts'
 import { readRecord } from '../../state/store/store.ts'
 import { withAdministrators } from '../access/admin-entry.ts'
 import { takeBackups } from '../backups/backups.ts'
+import { keepingDownloads } from '../backups/downloads.ts'
 import { backupsOf } from '../backups/store.ts'
 import { journalled } from '../journal.ts'
 import { withLockedCluster } from '../lock.ts'
@@ -111,28 +112,30 @@ export async function rollBack(
   options: RestoreBackupOptions = {},
 ): Promise<string | undefined> {
   const { store } = operation
-  const { cluster, before, restored } = await withLockedCluster(
-    operation,
-    name,
-    async (cluster, lock) => {
-      const plan = await planRollback(operation, cluster, id, options)
-      refuseUnreachableMasters(plan.left)
-      // The rebuild checks this too, but only after the backup is taken and the restore is recorded as begun.
-      if (!plan.left.canPreviewSpace) await plan.left.checkSpace(plan.backup.sizeBytes, plan.backup.etcd)
-      await forgetFailedAttempt(operation, plan.found)
-      const taken = await recordRollbackPoint(operation, cluster, plan, options)
-      // The plan has checked the backup. It can only have expired since.
-      await findBackup(await backupsOf(operation, cluster), cluster.name, id)
-      const result = await journalled(store, cluster.name, 'restore', () =>
-        rebuildEtcd(operation, cluster, plan.left, lock, {
-          ...options,
-          checked: plan.lacking,
-          isRollback: true,
-        }),
-      )
-      return { cluster, before: taken, restored: result }
-    },
-    { spec: 'recovery' },
+  const { cluster, before, restored } = await keepingDownloads(operation, () =>
+    withLockedCluster(
+      operation,
+      name,
+      async (cluster, lock) => {
+        const plan = await planRollback(operation, cluster, id, options)
+        refuseUnreachableMasters(plan.left)
+        // The rebuild checks this too, but only after the backup is taken and the restore is recorded as begun.
+        if (!plan.left.canPreviewSpace) await plan.left.checkSpace(plan.backup.sizeBytes, plan.backup.etcd)
+        await forgetFailedAttempt(operation, plan.found)
+        const taken = await recordRollbackPoint(operation, cluster, plan, options)
+        // The plan has checked the backup. It can only have expired since.
+        await findBackup(await backupsOf(operation, cluster), cluster.name, id)
+        const result = await journalled(store, cluster.name, 'restore', () =>
+          rebuildEtcd(operation, cluster, plan.left, lock, {
+            ...options,
+            checked: plan.lacking,
+            isRollback: true,
+          }),
+        )
+        return { cluster, before: taken, restored: result }
+      },
+      { spec: 'recovery' },
+    ),
   )
   await finishRestore(operation, cluster, restored)
   return before && restoreCommand(cluster.name, before)

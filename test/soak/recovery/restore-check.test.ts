@@ -126,7 +126,7 @@ test('the configuration that wrote the data reads all of it', async () => {
   expect(await read(used)).toMatchObject({
     unreadable: [],
     prefixes: ['/registry'],
-    hasAlarm: false,
+    alarms: [],
     apiAddress: '10.96.0.1',
     nodeCidrs: ['10.244.3.0/24'],
   })
