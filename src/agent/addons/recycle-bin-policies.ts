@@ -9,11 +9,11 @@ import type { Manifest } from '../installed/manifest.ts'
  */
 
 const apiVersion = 'admissionregistration.k8s.io/v1'
-/** MutatingAdmissionPolicy is on by default from this version, and ValidatingAdmissionPolicy from 1.30. */
-const mutatesSince = '1.36'
+/** The versions that serve each kind by default. */
+const servedSince = { Validating: '1.30', Mutating: '1.36' } as const
 
 function policy(
-  kind: 'Validating' | 'Mutating',
+  kind: keyof typeof servedSince,
   name: string,
   operation: 'UPDATE' | 'DELETE',
   spec: object,
@@ -119,5 +119,9 @@ const warn = policy(
 
 export const allBinPolicies: readonly Manifest[] = [...deny, ...handOver, ...warn]
 
-export const binPoliciesFor = (kubernetesVersion: string): readonly Manifest[] =>
-  compareVersions(minorOf(kubernetesVersion), mutatesSince) >= 0 ? allBinPolicies : [...deny, ...warn]
+export function binPoliciesFor(kubernetesVersion: string): readonly Manifest[] {
+  const serves = (kind: keyof typeof servedSince): boolean =>
+    compareVersions(minorOf(kubernetesVersion), servedSince[kind]) >= 0
+  if (serves('Mutating')) return allBinPolicies
+  return serves('Validating') ? [...deny, ...warn] : []
+}
