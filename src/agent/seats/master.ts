@@ -199,7 +199,7 @@ async function keepSecretsKeys(context: AgentContext): Promise<never> {
     await sleep(secretsKeysEveryMs)
     await keepTrying(
       context,
-      'key for Secrets',
+      'encryption key',
       async () => {
         const found = await ensureSecretsKeys(rememberedStore(context), context.identity.cluster)
         await writeApiserverFiles(context.cluster, found)

@@ -214,7 +214,7 @@ async function writeApiserverFiles(host: Host, cluster: ClusterSpec): Promise<vo
   }
 }
 
-/** Only such a cluster has its key for Secrets there. */
+/** Only Holdfast puts the encryption configuration at this path. */
 const isCreatedByHoldfast = (pods: Manifests = {}): boolean => encryptionFileIn(pods) === secretsKeyFile
 
 /** @param reserves false in an adopted cluster, where the flag would override the administrator's settings */
