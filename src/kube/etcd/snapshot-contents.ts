@@ -79,7 +79,7 @@ export async function readContents(
     return {
       sizeBytes: fstatSync(file).size,
       liveBytes,
-      alarms: buckets.names.includes('alarm') ? [...buckets.entriesOf('alarm').flatMap(alarmIn)] : [],
+      alarms: buckets.names.includes('alarm') ? Array.from(buckets.entriesOf('alarm'), alarmIn) : [],
       prefixes,
       unreadable: [...unreadable.values()],
       kmsUses: [...kmsUses.values()],
@@ -92,7 +92,8 @@ export async function readContents(
 }
 
 /** The key is an etcdserverpb.AlarmMember, whose last byte is its type. */
-const alarmIn = ({ key }: Element): SnapshotContents['alarms'] => [key.at(-1) === 2 ? 'CORRUPT' : 'NOSPACE']
+const alarmIn = ({ key }: Element): SnapshotContents['alarms'][number] =>
+  key.at(-1) === 2 ? 'CORRUPT' : 'NOSPACE'
 
 function counted<T extends { count: number }>(groups: Map<string, T>, id: string, first: T): T {
   const group = groups.get(id) ?? first
