@@ -1,3 +1,4 @@
+import { hostsAtOnce, mapLimit } from '../../base/pool.ts'
 import { type ComponentName, isComponent, stoppedBy } from '../../core/quorum/components.ts'
 import { stoppedOnPurpose } from '../../state/store/heartbeats.ts'
 import { type CheckOutcome, failed } from './check.ts'
@@ -14,15 +15,13 @@ export async function stoppedMachines(
   components: readonly ComponentName[],
 ): Promise<Stopped> {
   const { machines } = await context.inventory()
-  const found = new Map<string, ComponentName[]>()
-  for (const { id } of machines) {
+  const isCause = (name: ComponentName): boolean =>
+    stoppedBy(new Map([[name, 'stop']])).some((off) => components.includes(off))
+  const found = await mapLimit(machines, hostsAtOnce, async ({ id }) => {
     const marked = stoppedOnPurpose(await context.heartbeat(id)).filter(isComponent)
-    const causes = marked.filter((name) =>
-      stoppedBy(new Map([[name, 'stop']])).some((off) => components.includes(off)),
-    )
-    if (causes.length > 0) found.set(id, causes)
-  }
-  return found
+    return [id, marked.filter(isCause)] as const
+  })
+  return new Map(found.filter(([, causes]) => causes.length > 0))
 }
 
 /** Deliberately stopped components fail a check too, but commands can tolerate that. */
