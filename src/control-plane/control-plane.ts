@@ -305,6 +305,8 @@ export interface DataSurvey {
 export interface RebuildContext {
   /** Provides a backup's snapshot as etcd wrote it. */
   withSnapshot<T>(backup: Backup, use: (file: string) => Promise<T>): Promise<T>
+  /** The operator's private backup key, if it can be read. */
+  backupKey(): Promise<string | undefined>
   /** Checks a snapshot of old data from this host, as a backup is checked. @throws HoldfastError `backup-incompatible` */
   checkOldData(file: string, where: string): Promise<void>
   /** @throws HoldfastError if another operation has taken over */

@@ -12,6 +12,7 @@ import type { Machine } from '../../core/inventory.ts'
 import { withReserved } from '../../core/quorum/recovery.ts'
 import type { OnUnreadable } from '../../state/backups/backup.ts'
 import { warnOnUnreadable } from '../../state/backups/operator.ts'
+import { backupPrivateKey } from '../../state/backups/operator-key.ts'
 import type { BackupSource } from '../../state/backups/store.ts'
 import type { SecretsKey } from '../../state/pki/secrets-keys.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -177,6 +178,7 @@ export async function rebuildEtcd(
     if (!isCurrent) await operation.restoreHooks.beforeOlderData(operation, cluster, !options.hasNewMachines)
     await survey.rebuild(lost, {
       withSnapshot: (backup, use) => withCurrentGroup(operation, cluster, backup, access, use),
+      backupKey: () => backupPrivateKey(operation.home, keyFile).catch(() => undefined),
       checkOldData: async (file, where) =>
         refuseUnservableFile(
           operation.report,

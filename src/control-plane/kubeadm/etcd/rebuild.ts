@@ -75,7 +75,7 @@ async function replaceData(
   rebuilding: Rebuilding,
   { copies, decision: { from } }: LostEtcd,
   generation: number,
-  { withSnapshot, checkOldData, isRollback, salvage }: RebuildContext,
+  { withSnapshot, backupKey, checkOldData, isRollback, salvage }: RebuildContext,
 ): Promise<void> {
   const { context, report, survivors, workers } = rebuilding
   const { agents, masters } = context
@@ -139,7 +139,7 @@ async function replaceData(
           const isAccepted = isExact || salvage?.isExact === false
           return refuseIf(rebuilding, isAccepted ? undefined : 'its salvage is no longer exact', true)
         }
-        await fetchSnapshot(context, source, folder, file)
+        await fetchSnapshot(context, source, folder, file, await backupKey())
       })
       // It may predate a change of keys or settings.
       if (from.kind !== 'member' || from.isOnWorker)
