@@ -27,27 +27,18 @@ const removeVoter = (via: TestHost, { name }: TestHost) =>
 const untilRemoved = (via: TestHost, { name }: TestHost) =>
   eventually('healing removes it', 180_000, async () => expect(await votersOf(via)).not.toHaveProperty(name))
 
-/** Stops a failover after its removal: the removed master is unreachable, and the spare has no agent. */
-async function beginFailover() {
+test("a failover finishes while the leader's agent cannot reach the only other voter", async () => {
   const { masters, spare } = await untilWhole()
   const [leader, other, failed] = await leaderFirst(masters)
-  await apply(spare, 'agent-dies')
-  await apply(failed, 'refuses')
-  await apply(failed, 'loses-data')
-  await untilRemoved(leader, failed)
-  return { leader, other, failed, spare }
-}
-
-test("a failover finishes while the leader's agent cannot reach the only other voter", async () => {
   const writer = await startWriter(farm.client, 10_000)
-  const { leader, other, failed, spare } = await beginFailover()
 
   await apply(leader, `is-cut-from ${letterOf(other)} 2379`)
-  await apply(spare, 'agent-starts')
+  await apply(failed, 'dies')
 
   await untilMasters(farm.client, [leader, other, spare])
   expect((await writer.stop()).lost).toEqual([])
-  for (const host of [leader, failed]) await apply(host, 'is-connected')
+  await apply(leader, 'is-connected')
+  await apply(failed, 'returns')
 })
 
 test('a former master that an administrator adds back as a voter starts', async () => {
@@ -77,14 +68,17 @@ test('a master that only its own agent could see gets its full time once it stop
 })
 
 test("another voter finishes a failover if the leader's agent stops", async () => {
-  const { leader, other, failed, spare } = await beginFailover()
+  const { masters, spare } = await untilWhole()
+  const [leader, other, failed] = await leaderFirst(masters)
+  await apply(failed, 'dies')
+  await untilRemoved(leader, failed)
 
   await apply(leader, 'agent-dies')
-  await apply(spare, 'agent-starts')
 
+  expect(Object.keys(await votersOf(leader))).toHaveLength(2)
   await untilMasters(farm.client, [leader, other, spare])
   await apply(leader, 'agent-starts')
-  await apply(failed, 'is-connected')
+  await apply(failed, 'returns')
   await untilWhole()
   if (failed === bed.host('d')) return
   await addVoter(leader, failed)
