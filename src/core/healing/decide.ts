@@ -16,7 +16,7 @@ import {
   whyPaused,
   workingIn,
 } from './pool.ts'
-import { settledRecord, withLearner, withRemoval } from './record.ts'
+import { settledRecord, withLearner, withRemoval, withTakeover } from './record.ts'
 import { decideRemoval, noteOf } from './removal.ts'
 import { hasMastersKeys, isLikeMasters, rankSpares } from './replacement.ts'
 import {
@@ -99,7 +99,7 @@ function waitForAdministrator(situation: PoolSituation, change: string): Healing
   if (votersIn(situation).length === 1 || rivalIn(situation))
     return { notes: [...notes, { host: self, text, needsOperator: true }] }
   const inMs = Math.max(manualChangeMs, afterMs) - foreignChange.countedMs
-  if (inMs <= 0 || hasJoinFailed(situation)) return { record: { ...record, swap: [] }, notes }
+  if (inMs <= 0 || hasJoinFailed(situation)) return { record: withTakeover(record), notes }
   return {
     notes: [
       ...notes,

@@ -71,6 +71,8 @@ export interface Pool {
 export interface HealingRecord {
   /** The IDs of the members that the current failover removes. Defined until etcd has all its voters again. */
   swap?: string[] | undefined
+  /** etcd had all its voters when the first of them was recorded, so there was no earlier vacancy to fill. */
+  wasComplete?: boolean | undefined
   /** Those removals leave a single voter, as when a stalled agent applies one late. */
   leavesOneVoter?: boolean | undefined
   /** Failure counts of new members that are not yet stable, by host. */
@@ -155,10 +157,16 @@ export function mixedVersionsIn(pool: Pool): string | undefined {
   return versions.size > 1 ? `the masters run versions ${[...versions].sort().join(' and ')}` : undefined
 }
 
+/** A removal is recorded before it is applied, and etcd may refuse it. Until then, healing has changed nothing. */
+function hasFailoverBegun({ hosts, record: { swap, wasComplete } }: Pool): boolean {
+  const isMember = (id: string): boolean => hosts.some(({ member }) => member?.id === id)
+  return swap !== undefined && !(wasComplete && swap.every(isMember))
+}
+
 /** Describes a membership change that healing did not start. An administrator may be halfway through it. */
 export function manualChangeIn(pool: Pool): string | undefined {
   const { record, masters } = pool
-  if (record.swap) return undefined
+  if (hasFailoverBegun(pool)) return undefined
   const learner = learnerIn(pool)
   if (learner && learner.name !== record.lastLearner)
     return `healing did not add the learner on ${learner.name}`

@@ -7,11 +7,21 @@ import { isSpread } from './zones.ts'
 /** A master counts as stable once it has been healthy for this long. */
 const stableAfterMs = 10 * 60_000
 
+const noFailover = {
+  swap: undefined,
+  wasComplete: undefined,
+  leavesOneVoter: undefined,
+  rejoining: undefined,
+}
+
 const withFailures = (record: HealingRecord, failures: Record<string, number>): HealingRecord => ({
   ...record,
   failures,
   attempts: Object.values(failures).reduce((sum, count) => sum + count, 0),
 })
+
+/** Makes an administrator's unfinished change a failover. */
+export const withTakeover = (record: HealingRecord): HealingRecord => ({ ...record, ...noFailover, swap: [] })
 
 export const withLearner = (record: HealingRecord, host: string): HealingRecord =>
   withFailures({ ...record, lastLearner: host }, { [host]: 0, ...record.failures })
@@ -26,6 +36,7 @@ export function withRemoval(pool: Pool, { name, member }: PoolHost, isFailure: b
     ...record,
     swap: [...swap, member.id],
     removed: member.state === 'voter' ? [...new Set([...removed, name])] : removed,
+    ...(!record.swap && { wasComplete: true }),
     ...(member.state === 'voter' && staying.length === 1 && { leavesOneVoter: true }),
     ...(isSpread(pool) && { wasSpread: true }),
   }
@@ -56,7 +67,7 @@ export function settledRecord(situation: Pool & PoolWatch, isDrilled: boolean): 
   if (!endsFailover && !forgets && !isSpreadAgain && unproven.length === failures.length) return undefined
   const kept = {
     ...record,
-    ...(endsFailover && { swap: undefined, rejoining: undefined, leavesOneVoter: undefined }),
+    ...(endsFailover && noFailover),
     ...(forgets && { removed: undefined, lastLearner: undefined }),
     ...(isSpreadAgain && { wasSpread: undefined }),
   }

@@ -39,6 +39,7 @@ export const healingRecordFormat: Format<StoredRecord> = jsonFormat(
     clusterId: optional(string),
     raftIndex: optional(number),
     swap: optional(listOf(string)),
+    wasComplete: optional(boolean),
     leavesOneVoter: optional(boolean),
     failures: optional(mapOf(number)),
     attempts: number,

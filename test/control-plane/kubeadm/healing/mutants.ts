@@ -136,6 +136,13 @@ export const mutants: Record<string, Mutant> = {
     'afterMs',
     'is-removed',
   ),
+  'a failover begins with its first removal': without(
+    core('pool'),
+    'wasComplete && swap.every(isMember)',
+    'false',
+    'dies is-removed sleeps-after-record',
+    /,e spares.*sleeps.*is-removed/,
+  ),
   'a voter that has just been added may start': without(
     core('removal'),
     'host.member?.isAwaited',
