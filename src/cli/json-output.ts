@@ -79,7 +79,7 @@ export interface JsonOutput {
 ## Errors
 
 A command that fails prints a `Failure` instead. [Errors](errors.md) lists the codes. A failed check, a drill that exceeded a
-limit and a damaged asset are results: the command prints its usual output, and its exit code is not 0.
+limit, a damaged asset and a preview whose `Plan` has errors are results: the command prints its usual output, and its exit code is not 0.
 */
 
 export type Failure = { error: ErrorData }
