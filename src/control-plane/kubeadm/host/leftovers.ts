@@ -16,7 +16,6 @@ import {
 import type { HostFacts } from './facts.ts'
 import * as paths from './paths.ts'
 import { parsePrinted, printing } from './read-files.ts'
-import { replacedSuffix } from './replaced-files.ts'
 
 /*
  * A host holds only what its role needs. This file lists what a worker or a spare may have left from its time as a
@@ -160,7 +159,7 @@ export async function findLeftovers(host: Host, master: MasterPaths, isSpare: bo
   const dataFolders = roots('data')
   // On a host that has never been a master, an administrator has put such a file there on purpose.
   const credentials =
-    dataFolders.length > 0 ? files('credentials').filter((file) => !file.endsWith(replacedSuffix)) : []
+    dataFolders.length > 0 ? files('credentials').filter((file) => !file.endsWith(paths.replacedSuffix)) : []
   return {
     dataFolders,
     toSeal: [...new Set([...credentials, ...files('records'), ...files('data')])],

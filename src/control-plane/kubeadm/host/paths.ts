@@ -136,3 +136,6 @@ export const manifestsIn = (files: ReadonlyMap<string, string>): Manifests =>
  * interruption: the kubelet configuration patch, and the list of held packages.
  */
 export const upgradeFolder = 'holdfast-upgrade'
+
+/** Ends the name of a file that Holdfast replaced. systemd, sysctl and the shell ignore files with this ending. */
+export const replacedSuffix = '.before-holdfast'

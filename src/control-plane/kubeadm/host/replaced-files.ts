@@ -3,10 +3,7 @@ import { join } from 'node:path'
 import { cniPlugins } from '../../../assets/catalog.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { realMachineFiles } from '../../../clouds/machine-archive.ts'
-import { ownFolder } from './paths.ts'
-
-/** systemd, sysctl and the shell ignore files with this ending. */
-export const replacedSuffix = '.before-holdfast'
+import { ownFolder, replacedSuffix } from './paths.ts'
 
 const installedIn = (root: string): string[] =>
   [...Object.keys(realMachineFiles), ...cniPlugins.map((name) => `opt/cni/bin/${name}`)].map((path) =>

@@ -6,7 +6,6 @@ import { masterManifests } from '../../../../core/plan/host-node.ts'
 import { nodeConfiguration } from '../../../../kube/kubeadm/cluster-configuration.ts'
 import { dataFolderIn, type Manifests } from '../../../../kube/kubeadm/static-pod.ts'
 import * as paths from '../../host/paths.ts'
-import { replacedSuffix } from '../../host/replaced-files.ts'
 import type { CarriedFile } from '../../manifests/master-files.ts'
 import { masterFiles, nodesAuthority } from '../../manifests/needed-files.ts'
 import { placeFiles } from '../files.ts'
@@ -18,7 +17,7 @@ import { type KubeadmInput, kubeadm } from './kubeadm.ts'
 import { standbyKubeVip, startKubeVip, stopKubeVip } from './other-pods.ts'
 import { endPod, manifestPath, moveIfThere, ownManifests, writeManifest } from './static-pods.ts'
 
-export const workersOwn = (file: string): string => file + replacedSuffix
+export const workersOwn = (file: string): string => file + paths.replacedSuffix
 
 /** Installs the cluster keys, and generates this host's certificates and kubeconfigs. Starts nothing. */
 export async function prepareMaster({
