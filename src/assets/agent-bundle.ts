@@ -41,6 +41,8 @@ export async function bundleAgent(entry: string, cache: string): Promise<AgentBu
       lineLimit: 200,
       legalComments: 'none',
       logLevel: 'silent',
+      // An agent has no files next to it, so a module that looks for some would crash it on the machine.
+      logOverride: { 'empty-import-meta': 'error' },
     })
     content = result.outputFiles[0]?.contents
     sources.push(...Object.keys(result.metafile.inputs).map((path) => resolve(folder, path)))

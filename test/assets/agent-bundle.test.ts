@@ -78,6 +78,13 @@ test('the cache keeps a bundle until one of its sources changes, or it is damage
   expect((await cachedAgent(entry, cache)).sha256).not.toBe(first.sha256)
 })
 
+test('a module that looks for files next to its source is refused, because an agent has none', async () => {
+  const entry = join(await scratch(), 'main.ts')
+  await writeFile(entry, "console.log(new URL('.', import.meta.url))")
+
+  await expect(bundleAgent(entry, await scratch())).rejects.toMatchObject({ code: 'agent-not-bundled' })
+})
+
 test('what cannot be bundled says where', async () => {
   const entry = join(await scratch(), 'main.ts')
   await writeFile(entry, "import './nowhere.ts'")

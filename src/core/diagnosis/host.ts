@@ -112,8 +112,8 @@ const unmountedDisk: Rule = (host) => {
   }
 }
 
-const manualMount: Rule = ({ name, etcd }) => {
-  if (!etcd?.manualMount) return undefined
+const manualMount: Rule = ({ name, etcd, isMachine }) => {
+  if (!etcd?.manualMount || isMachine) return undefined
   const { mountPoint, source, type, isBind } = etcd.manualMount
   const entry = [source, mountPoint].map((path) => path.replaceAll(' ', '\\040')).join(' ')
   return {

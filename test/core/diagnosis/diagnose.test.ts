@@ -64,6 +64,8 @@ function skewed(host, days: number): void {
   down(host, 'apiserver')
 }
 
+const manualMount = { mountPoint: '/var/lib/etcd', type: 'ext4', source: '/dev/vdb', isBind: false }
+
 /** What the test hosts cannot produce, or only slowly. */
 const ofOneMaster: [string, (host) => unknown, string[], string[]?][] = [
   ['nothing', () => {}, []],
@@ -93,6 +95,17 @@ const ofOneMaster: [string, (host) => unknown, string[], string[]?][] = [
       down(host, 'etcd', { crash: 'failed to open database: permission denied' })
     },
     ['selinux a'],
+  ],
+  [
+    'a disk that was mounted by hand',
+    (host) => Object.assign(host.etcd, { manualMount }),
+    [],
+    ['disk-not-in-fstab a'],
+  ],
+  [
+    'a volume that the agent mounts at each boot',
+    (host) => Object.assign(host, { isMachine: true, etcd: { ...host.etcd, manualMount } }),
+    [],
   ],
   ['SELinux that denies nothing', (host) => Object.assign(host, { enforcesSelinux: true }), []],
   [
