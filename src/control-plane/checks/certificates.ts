@@ -1,5 +1,6 @@
 import type { X509Certificate } from 'node:crypto'
 import { webhookPaths } from '../../kube/api/admission.ts'
+import type { KubeObject } from '../../kube/api/api.ts'
 import { goDurationMs } from '../../kube/api/duration.ts'
 import type { ApiService, ConfigMap, WebhookConfiguration } from '../../kube/api/objects.ts'
 import { kubeletPaths } from '../../kube/kubeadm/paths.ts'
@@ -176,13 +177,21 @@ export function usesPrevious({ certificate, startedMs, changedMs }: KubeconfigUs
   return Math.min(changedMs, issuedMs) > startedMs + slackMs
 }
 
+interface Definition extends KubeObject {
+  spec?: { conversion?: { webhook?: { clientConfig?: { caBundle?: string } } } }
+}
+
 /** The CAs with which apiservers call webhooks and aggregated APIs, and the one that joining nodes get. */
 async function storedAuthorities(context: ApiContext): Promise<CertificateSource[]> {
-  const [services, infos, ...configurations] = await Promise.all([
+  const [services, infos, definitions, ...configurations] = await Promise.all([
     context.objects<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices'),
     context.objects<ConfigMap>(
       '/api/v1/namespaces/kube-public/configmaps?fieldSelector=metadata.name%3Dcluster-info',
     ),
+    // Their schemas can be tens of megabytes.
+    context.isQuick
+      ? []
+      : context.objects<Definition>('/apis/apiextensions.k8s.io/v1/customresourcedefinitions'),
     ...webhookPaths.map((path) => context.objects<WebhookConfiguration>(path)),
   ])
   const bundle = (where: string, data = ''): CertificateSource => ({
@@ -196,6 +205,12 @@ async function storedAuthorities(context: ApiContext): Promise<CertificateSource
       .flatMap(({ webhooks = [] }) =>
         webhooks.map(({ name, clientConfig }) => bundle(`webhook ${name}`, clientConfig?.caBundle)),
       ),
+    ...definitions.map(({ metadata, spec }) =>
+      bundle(
+        `the conversion webhook of ${metadata?.name}`,
+        spec?.conversion?.webhook?.clientConfig?.caBundle,
+      ),
+    ),
     ...infos.flatMap(({ data }) =>
       embeddedIn(data?.['kubeconfig'] ?? '', 'certificate-authority').map((certificates) => ({
         where: 'the ConfigMap cluster-info',

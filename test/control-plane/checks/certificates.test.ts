@@ -14,6 +14,7 @@ import {
   embeddedIn,
   type MachineFacts,
   parseCertificates,
+  readMachine,
 } from '../../../src/control-plane/checks/machines/read.ts'
 import { componentsRespond } from '../../../src/control-plane/checks/processes.ts'
 import { statusOf } from '../../../src/control-plane/checks/verdict.ts'
@@ -140,6 +141,41 @@ test('an unread machine is not checked, and the CA of a webhook counts', async (
   observed.objects[webhookPaths[0]] = [{ webhooks: [{ name: 'policy', clientConfig: { caBundle } }] }]
 
   expect(await run()).toEqual({ ok: false, reason: 'the CA of webhook policy has expired' })
+})
+
+test("the CA of a CRD's conversion webhook counts, except in a quick check", async () => {
+  const observed = healthy()
+  const caBundle = btoa((await createAuthority('hook', { years: -0.000_001 })).certPem)
+  observed.objects['/apis/apiextensions.k8s.io/v1/customresourcedefinitions'] = [
+    { metadata: { name: 'plain.example.com' }, spec: { conversion: { strategy: 'None' } } },
+    {
+      metadata: { name: 'shops.example.com' },
+      spec: { conversion: { webhook: { clientConfig: { caBundle } } } },
+    },
+  ]
+  const context = contextWith({}, [], observed)
+
+  expect(await certificatesAreValid.run(context)).toEqual({
+    ok: false,
+    reason: 'the CA of the conversion webhook of shops.example.com has expired',
+  })
+  expect(await certificatesAreValid.run({ ...context, isQuick: true })).toMatchObject({ ok: true })
+})
+
+test('a machine without ps is not taken for one without suspended processes', async () => {
+  const run = ([shell, flag, script, name, ...probes], options) =>
+    localHost().run(
+      [
+        shell,
+        flag,
+        script,
+        name,
+        ...probes.map((one) => (/^(ps|date) /.test(one) ? one.replace(/^ps/, 'no-ps') : 'true')),
+      ],
+      options,
+    )
+
+  await expect(readMachine({ run }, { name: 'a', address: '127.0.0.1' })).rejects.toThrow('install procps')
 })
 
 test('the files in use follow flags and references, and leave out keys and an unused serving certificate', () => {

@@ -69,10 +69,13 @@ export async function readMachine(
     agent: 'systemctl is-active holdfast-agent',
     manifests: printFiles([...masterManifests, 'etcd-main'].map(manifestOf).join(' ')),
     kubelet: `tr '\\0' '\\n' 2>/dev/null </proc/$(systemctl show --property=MainPID --value kubelet)/cmdline`,
+    ps: 'ps -p 1',
     ages: 'ps -e -o etimes= -o comm= | grep " kube"',
     suspended: 'ps -ww -e -o stat= -o comm= -o cgroup= | grep ^T',
   })
-  const nowMs = Number(textOf(required(first, 'clock', 'manifests', 'ages', 'suspended'), 'clock')) * 1000
+  const nowMs =
+    Number(textOf(required(first, 'clock', 'manifests', 'ps', 'ages', 'suspended'), 'clock')) * 1000
+  if (!first.get('ps')?.ok) throw new Error('it cannot list its processes; install procps')
   const printed = filesIn(first, 'manifests')
   const manifests: Manifests = Object.fromEntries(
     masterManifests.flatMap((one) =>
