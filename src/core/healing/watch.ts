@@ -52,6 +52,7 @@ interface Tick {
  * commands could postpone a failover forever.
  *
  * A voter that another agent keeps reporting healthy has not failed, so its timer stays at zero until those reports end.
+ * A shorter dispute counts at first, because the report may be a dead host's last. It is deducted if the voter responds.
  */
 export function advancePool(
   before: PoolWatch | undefined,
@@ -72,6 +73,12 @@ export function advancePool(
     const isBroken = member ? !votes || !member.serves : whyUnready(pool, host) !== undefined
     const clock = advanceClock(last, isBroken, `${member?.id} ${votes}`, elapsedMs)
     if ((disputesMs.get(name) ?? 0) >= outlivedMs) return { ...clock, countedMs: 0 }
+    const disprovedMs = isBroken ? undefined : known?.disputesMs.get(name)
+    if (disprovedMs !== undefined)
+      return {
+        ...clock,
+        countedMs: Math.max(0, Math.min(clock.countedMs, last?.countedMs ?? 0) - disprovedMs),
+      }
     if (!(votes ? isHeld : isPaused)) return clock
     const maxMs = votes ? Math.max(0, afterMs - graceMs) : Number.POSITIVE_INFINITY
     return { ...clock, countedMs: Math.min(clock.countedMs, last?.countedMs ?? 0, maxMs) }

@@ -281,6 +281,13 @@ export const mutants: Record<string, Mutant> = {
     'dies refuses',
     /spares/,
   ),
+  'a short dispute does not count against a master': without(
+    core('watch'),
+    'disprovedMs !== undefined',
+    'false',
+    'dies is-cut-from',
+    /spares.*2379/,
+  ),
   'a spare follows a restore that is failing over': without(
     core('cluster'),
     '(cluster.isFailingOver && votersIn(cluster) > 1)',
