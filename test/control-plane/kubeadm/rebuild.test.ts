@@ -36,7 +36,7 @@ async function recover(returning?: 'quorum' | 'host') {
       workers: [{ name: 'w', run: async () => ({ stdout: '' }), writeFile }],
     },
     { copies: [from], decision: { do: 'rebuild', generation: 2, from } },
-    { refuseLostLock: async () => {} },
+    { refuseLostLock: async () => {}, backupKey: async () => undefined },
   ).catch((error: unknown) => error)
   return { error, tasks, written }
 }

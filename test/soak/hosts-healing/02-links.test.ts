@@ -27,13 +27,23 @@ const removeVoter = (via: TestHost, { name }: TestHost) =>
 const untilRemoved = (via: TestHost, { name }: TestHost) =>
   eventually('healing removes it', 180_000, async () => expect(await votersOf(via)).not.toHaveProperty(name))
 
-test("a failover finishes while the leader's agent cannot reach the only other voter", async () => {
+/** Breaks something between the removal of a dead master and the promotion of the spare. */
+async function duringFailover(fault: (leader: TestHost, other: TestHost) => Promise<unknown>) {
   const { masters, spare } = await untilWhole()
   const [leader, other, failed] = await leaderFirst(masters)
+  await apply(failed, 'dies')
+  await untilRemoved(leader, failed)
+  await fault(leader, other)
+  expect(Object.keys(await votersOf(leader))).toHaveLength(2)
+  return { leader, other, failed, spare }
+}
+
+test("a failover finishes while the leader's agent cannot reach the only other voter", async () => {
   const writer = await startWriter(farm.client, 10_000)
 
-  await apply(leader, `is-cut-from ${letterOf(other)} 2379`)
-  await apply(failed, 'dies')
+  const { leader, other, failed, spare } = await duringFailover((from, to) =>
+    apply(from, `is-cut-from ${letterOf(to)} 2379`),
+  )
 
   await untilMasters(farm.client, [leader, other, spare])
   expect((await writer.stop()).lost).toEqual([])
@@ -68,14 +78,8 @@ test('a master that only its own agent could see gets its full time once it stop
 })
 
 test("another voter finishes a failover if the leader's agent stops", async () => {
-  const { masters, spare } = await untilWhole()
-  const [leader, other, failed] = await leaderFirst(masters)
-  await apply(failed, 'dies')
-  await untilRemoved(leader, failed)
+  const { leader, other, failed, spare } = await duringFailover((host) => apply(host, 'agent-dies'))
 
-  await apply(leader, 'agent-dies')
-
-  expect(Object.keys(await votersOf(leader))).toHaveLength(2)
   await untilMasters(farm.client, [leader, other, spare])
   await apply(leader, 'agent-starts')
   await apply(failed, 'returns')
