@@ -56,6 +56,7 @@ export const errorCodes = {
     'cluster-not-made': [notReady, 'the cluster is declared but has not been created yet'],
     'cluster-deleted': [conflict, 'the cluster was deleted while a command was waiting for it'],
     'cluster-not-ready': [notReady, '`up` timed out; the message gives the last reason'],
+    regression: [notReady, 'a change [broke something](comparison.md) that worked before it'],
     'chart-failed':
       "a [chart](charts.md) could not be installed, upgraded or removed; the message includes Helm's error",
     'checks-not-passed': [notReady, '`validate --wait` timed out'],

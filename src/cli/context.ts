@@ -25,6 +25,10 @@ export interface CommonOptions {
   acceptNewHostKeys?: boolean
   /** Only commands that can delete data have this flag. */
   deleteData?: boolean
+  /** Only commands that change a running cluster have these. */
+  acceptOutage?: string[]
+  resetBaseline?: boolean
+  validationTimeout?: number
 }
 
 export type OutputFormat = 'table' | 'json' | 'yaml'
@@ -212,6 +216,11 @@ async function operate<T>(cli: Cli, options: CommonOptions, action: (operation: 
       },
       acceptNewHostKeys: options.acceptNewHostKeys ?? false,
       deletesData: options.deleteData,
+      comparison: {
+        acceptedOutages: options.acceptOutage,
+        resetsBaseline: options.resetBaseline,
+        timeoutMs: options.validationTimeout,
+      },
       probes: io.probes,
       restoreHooks,
     })

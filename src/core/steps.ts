@@ -168,4 +168,6 @@ export interface DrainSettings {
   /** For each node. */
   timeoutMs?: number
   stop?: AbortSignal
+  /** Tests a changed node before it gets applications back. */
+  admits?(node: string): Promise<boolean>
 }

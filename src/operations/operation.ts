@@ -1,4 +1,5 @@
 import { extname } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { interrupted } from '../base/errors.ts'
 import { once } from '../base/once.ts'
 import type { Cloud, OpenCloud, OperatorContext } from '../clouds/cloud.ts'
@@ -18,6 +19,7 @@ import { type Declared, readDeclared } from '../state/declared.ts'
 export interface Operation extends OperatorContext {
   readonly kubeconfig: Kubeconfig
   readonly restoreHooks: RestoreHooks
+  readonly comparison?: ComparisonOptions | undefined
   cloud(name: CloudName): Promise<Cloud>
   /** The kind of control plane that this cloud's clusters have. */
   controlPlaneProvider(name: CloudName): Promise<ControlPlaneProvider>
@@ -25,6 +27,16 @@ export interface Operation extends OperatorContext {
   hostsProvider(): Promise<KubeadmProvider>
   /** Returns a copy with its own connections and caches. */
   fork(changes: Partial<Pick<Operation, 'store' | 'report' | 'stop' | 'deletesData'>>): Operation
+}
+
+/** What the user says about comparing applications before and after a change. */
+export interface ComparisonOptions {
+  /** Workloads that may break, as `NAMESPACE/KIND/NAME`. */
+  acceptedOutages?: readonly string[] | undefined
+  /** Forgets the baseline of an unfinished change. */
+  resetsBaseline?: boolean | undefined
+  /** How long a regression may last. */
+  timeoutMs?: number | undefined
 }
 
 /** Lets features keep a cluster from acting on stale data after a restore. */
@@ -120,6 +132,10 @@ export async function clusterOf(operation: Operation, declared: Declared): Promi
 export function throwIfStopped({ stop }: Pick<Operation, 'stop'>): void {
   if (stop.aborted) throw interrupted('Rerun the command to resume.')
 }
+
+/** @throws HoldfastError `interrupted` as soon as the user asks to stop. */
+export const pause = (operation: Pick<Operation, 'stop'>, ms: number): Promise<void> =>
+  sleep(ms, undefined, { signal: operation.stop }).catch(() => throwIfStopped(operation))
 
 /** Where to find logs if something does not start. */
 export const logsHint = ({ home }: Operation, cluster: string): string =>

@@ -1,11 +1,21 @@
+import { hasCode } from '../base/errors.ts'
 import { asStep, type Progress } from '../base/events.ts'
+import { effectOf, stepId } from '../core/baseline/effects.ts'
+import { titleOf } from '../core/step-title.ts'
 import type { PlanStep } from '../core/steps.ts'
+import type { Guard } from './baseline/guard.ts'
 import type { Journal } from './journal.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 
 interface StepHooks {
   journal?: Journal
   before?: (batch: readonly PlanStep[]) => Promise<void>
+  /** Waits for the cluster after the last step. */
+  after?: () => Promise<unknown>
+  /** For a change to a running cluster. It compares once `before` or `after` has returned. */
+  guard?: Guard | undefined
+  /** Whether `after` waits for new machines. Default: true. */
+  awaitsMachines?: boolean
 }
 
 export type Act = (step: PlanStep, progress: Progress) => Promise<void>
@@ -15,26 +25,44 @@ export async function runSteps(
   operation: Operation,
   steps: readonly PlanStep[],
   act: Act,
-  around: StepHooks,
+  { journal, before, after, guard, awaitsMachines }: StepHooks,
 ): Promise<void> {
-  for (const batch of batches(steps)) {
-    throwIfStopped(operation)
-    await around.before?.(batch)
-    const results = await Promise.allSettled(
-      batch.map((step) =>
-        asStep(operation.report, `${step.action} ${step.where}`, titleOf(step), async (progress) => {
-          await around.journal?.mark(step, 'running')
-          await act(step, progress)
-          await around.journal?.mark(step, 'done')
-        }),
-      ),
-    )
-    for (const [index, result] of results.entries()) {
-      const step = batch[index]
-      if (result.status === 'fulfilled' || !step) continue
-      await around.journal?.mark(step, 'failed')
-      throw result.reason
+  try {
+    for (const batch of batches(steps)) {
+      throwIfStopped(operation)
+      await before?.(batch)
+      const effect = effectOf(batch, awaitsMachines)
+      if (effect) await guard?.before(effect)
+      await runBatch(operation, batch, act, journal)
     }
+    await after?.()
+  } catch (error) {
+    if (hasCode(error, 'cluster-incomplete')) await guard?.abandon()
+    throw error
+  }
+  await guard?.finish()
+}
+
+async function runBatch(
+  { report }: Operation,
+  batch: readonly PlanStep[],
+  act: Act,
+  journal: Journal | undefined,
+): Promise<void> {
+  const results = await Promise.allSettled(
+    batch.map((step) =>
+      asStep(report, stepId(step), titleOf(step), async (progress) => {
+        await journal?.mark(step, 'running')
+        await act(step, progress)
+        await journal?.mark(step, 'done')
+      }),
+    ),
+  )
+  for (const [index, result] of results.entries()) {
+    const step = batch[index]
+    if (result.status === 'fulfilled' || !step) continue
+    await journal?.mark(step, 'failed')
+    throw result.reason
   }
 }
 
@@ -47,23 +75,4 @@ export function batches(steps: readonly PlanStep[]): PlanStep[][] {
     else found.push([step])
   }
   return found
-}
-
-/** Overrides for actions whose first word does not read well as a title. */
-const verbs: Partial<Record<PlanStep['action'], string>> = {
-  'found-cluster': 'Bootstrap',
-  'install-programs': 'Install binaries on',
-  'certify-masters': 'Issue certificates for',
-  'name-endpoint': 'Configure',
-  'use-endpoint': 'Set the control plane endpoint to',
-  'guard-etcd': 'Add a startup check for',
-  'retire-master': 'Demote',
-  'undo-master': 'Demote',
-  'copy-agent': 'Install',
-  'set-group': 'Configure',
-}
-
-function titleOf({ action, where }: PlanStep): string {
-  const [verb = ''] = (verbs[action] ?? action).split('-')
-  return `${verb.charAt(0).toUpperCase()}${verb.slice(1)} ${where}`
 }

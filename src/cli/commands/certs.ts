@@ -2,6 +2,8 @@ import type { RotatedKeys } from '../../base/constants.ts'
 import { inUnits } from '../../state/store/heartbeats.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { withComparisonOptions } from '../drain-options.ts'
+import { durationMs } from '../options.ts'
 import { printItems } from '../print.ts'
 
 const examples = `
@@ -16,6 +18,15 @@ Examples:
   holdfast certs rotate-service-account-key try --yes`
 
 type RotateOptions = CommonOptions & { yes?: boolean }
+
+const withRotateOptions = (command: CliCommand): CliCommand =>
+  withComparisonOptions(command)
+    .option(
+      '--validation-timeout <duration>',
+      'timeout for applications to recover (default: 10m)',
+      durationMs,
+    )
+    .option('-y, --yes', 'apply the plan')
 
 export function registerCerts(program: CliCommand, cli: Cli): void {
   async function preview(
@@ -58,49 +69,49 @@ export function registerCerts(program: CliCommand, cli: Cli): void {
       )
     })
 
-  certs
-    .subcommand(
+  withRotateOptions(
+    certs.subcommand(
       'rotate-ca [NAME]',
       'Rotate the CAs and reissue every certificate while the cluster keeps running.',
       `
 Previously exported kubeconfigs stop working at the end. If interrupted, rerun to resume.
 ${examples}`,
+    ),
+  ).runOnCluster(async (name, options: RotateOptions) => {
+    if (!options.yes) return preview(name, options, 'ca')
+    await rotate(name, options, 'ca')
+    cli.io.out(
+      `Cluster ${cli.colours.bold(name)} has new CAs. Old kubeconfigs no longer work; run \`holdfast export kubeconfig ${name}\`.\n`,
     )
-    .option('-y, --yes', 'apply the plan')
-    .runOnCluster(async (name, options: RotateOptions) => {
-      if (!options.yes) return preview(name, options, 'ca')
-      await rotate(name, options, 'ca')
-      cli.io.out(
-        `Cluster ${cli.colours.bold(name)} has new CAs. Old kubeconfigs no longer work; run \`holdfast export kubeconfig ${name}\`.\n`,
-      )
-    })
+  })
 
-  certs
-    .subcommand('rotate-secrets-key [NAME]', 'Rotate the encryption key and re-encrypt all Secrets in etcd.')
-    .option('-y, --yes', 'apply the plan')
-    .runOnCluster(async (name, options: RotateOptions) => {
-      const effect = `This restarts the apiservers of ${name} one at a time, twice.\n`
-      if (!options.yes) return preview(name, options, 'secrets-key', effect)
-      const written = await rotate(name, options, 'secrets-key')
-      cli.io.out(
-        `Cluster ${cli.colours.bold(name)} has a new encryption key. Secrets re-encrypted: ${written}\n`,
-      )
-    })
+  withRotateOptions(
+    certs.subcommand(
+      'rotate-secrets-key [NAME]',
+      'Rotate the encryption key and re-encrypt all Secrets in etcd.',
+    ),
+  ).runOnCluster(async (name, options: RotateOptions) => {
+    const effect = `This restarts the apiservers of ${name} one at a time, twice.\n`
+    if (!options.yes) return preview(name, options, 'secrets-key', effect)
+    const written = await rotate(name, options, 'secrets-key')
+    cli.io.out(
+      `Cluster ${cli.colours.bold(name)} has a new encryption key. Secrets re-encrypted: ${written}\n`,
+    )
+  })
 
-  certs
-    .subcommand(
+  withRotateOptions(
+    certs.subcommand(
       'rotate-service-account-key [NAME]',
       'Rotate the service account signing key. Old tokens stop working.',
+    ),
+  ).runOnCluster(async (name, options: RotateOptions) => {
+    const effect = `This restarts the apiservers of ${name} one at a time, three times, and every kubelet. Pods and Secrets get new tokens; copies of the old ones stop working.\n`
+    if (!options.yes) return preview(name, options, 'service-account-key', effect)
+    await rotate(name, options, 'service-account-key')
+    cli.io.out(
+      `Cluster ${cli.colours.bold(name)} has a new signing key and rejects tokens signed with the old one.\n`,
     )
-    .option('-y, --yes', 'apply the plan')
-    .runOnCluster(async (name, options: RotateOptions) => {
-      const effect = `This restarts the apiservers of ${name} one at a time, three times, and every kubelet. Pods and Secrets get new tokens; copies of the old ones stop working.\n`
-      if (!options.yes) return preview(name, options, 'service-account-key', effect)
-      await rotate(name, options, 'service-account-key')
-      cli.io.out(
-        `Cluster ${cli.colours.bold(name)} has a new signing key and rejects tokens signed with the old one.\n`,
-      )
-    })
+  })
 
   certs
     .subcommand('revoke-kubeconfigs [NAME]', 'Revoke all previously exported kubeconfigs.')

@@ -1,7 +1,7 @@
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
-import { flagWords } from '../options.ts'
+import { durationMs, flagWords } from '../options.ts'
 import { planOrApply } from '../show-plan.ts'
 import { exportKubeconfig, validForOption } from './export.ts'
 
@@ -30,6 +30,11 @@ export function registerUpdate(program: CliCommand, cli: Cli): void {
   )
     .option('-y, --yes', 'apply the plan')
     .withDeleteData()
+    .option(
+      '--validation-timeout <duration>',
+      'timeout for the cluster and its applications to recover (default: 10m)',
+      durationMs,
+    )
     .option('--admin', 'with --yes: wait until the cluster is ready, and add it to your kubeconfig')
     .addOption(validForOption())
     .runOnCluster(async (name, options: UpdateOptions) => {
@@ -37,7 +42,11 @@ export function registerUpdate(program: CliCommand, cli: Cli): void {
         const { admin = false } = options
         if (apply) {
           const { applyCluster } = await import('../../operations/cluster/apply.ts')
-          return applyCluster(operation, name, { drain: drainSettings(options), wait: admin })
+          return applyCluster(operation, name, {
+            drain: drainSettings(options),
+            wait: admin,
+            completeWithinMs: options.validationTimeout,
+          })
         }
         const plan = await (await import('../../operations/cluster/plan.ts')).planCluster(operation, name)
         const flags = flagWords({ admin })

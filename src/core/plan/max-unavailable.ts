@@ -7,15 +7,19 @@ export type MaxUnavailable = number | string
 export const workerBatchSize = (workers: number, most: MaxUnavailable = 1): number =>
   Math.max(1, typeof most === 'number' ? most : Math.floor((Number.parseInt(most, 10) * workers) / 100))
 
-/** Batches up to `size` consecutive steps to run in parallel, if `may` accepts each of them. Pure. */
+/**
+ * Batches up to `size` consecutive steps to run in parallel, if `may` accepts each of them. The first goes alone, so that
+ * a faulty change stops there. Pure.
+ */
 export function inParallel<Step extends PlanStep>(
   steps: readonly Step[],
   size: number,
   may: (step: Step) => boolean = () => true,
 ): Step[] {
+  const canary = steps.find(may)
   let batch: Step[] = []
   return steps.map((step) => {
-    batch = !may(step) ? [] : batch.length < size ? [...batch, step] : [step]
+    batch = !may(step) || step === canary ? [] : batch.length < size ? [...batch, step] : [step]
     const [first, second] = batch
     if (!first || !second) return step
     return { ...step, beside: true, reason: `${step.reason}, in parallel with ${first.where}` }

@@ -193,11 +193,14 @@ function rollWorkers(
   const more = surge > 0 ? `${surge} more while others are replaced` : 'new machines get its settings'
   const first = unchanged ? [] : [setGroup(grown, userData, more)]
   const broken = replaced.filter(isBroken).length
+  // The first healthy worker goes alone, so that a faulty change stops there.
+  const beginsBatch = (index: number): boolean =>
+    index === broken || (index < broken ? index : index - broken - 1) % batch === 0
   const steps = replaced.map(
     (one, index): PlanStep => ({
       ...replaceStep(one),
       ...(index < replaced.length - surge ? {} : { shrink: true }),
-      ...((index < broken ? index : index - broken) % batch === 0 ? {} : { beside: true }),
+      ...(beginsBatch(index) ? {} : { beside: true }),
     }),
   )
   if (broken === 0) return { urgent: [], rest: [...first, ...steps] }

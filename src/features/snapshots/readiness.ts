@@ -1,5 +1,7 @@
 import { type LabelSelector, matches } from '../../kube/api/label-selector.ts'
+import type { Pod } from '../../kube/api/objects.ts'
 import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
+import { type Cause, causeOf, type KubeEvent, warningOf, whyPodUnready } from '../../kube/workloads/causes.ts'
 import { valueAt } from '../../spec/value-at.ts'
 import { noVolume, volumeNameOf } from './claims.ts'
 import { type AnyObject, controllerOf, type Item, isClaim, nameOf, podVolumes, typeOf } from './objects.ts'
@@ -7,26 +9,14 @@ import type { Readiness, Step } from './step.ts'
 
 /** Whether a workload runs as it did in the snapshot, and if not, why. Pure. */
 
-export interface KubeEvent {
-  type?: string
-  reason?: string
-  message?: string
-  lastTimestamp?: string | null
-  eventTime?: string | null
-  involvedObject: { uid?: string }
-}
-
 export interface Observed {
   pods: readonly AnyObject[]
   claims: readonly AnyObject[]
   events: readonly KubeEvent[]
 }
 
-export interface Verdict extends Readiness {
-  /** `stuck`: waiting is unlikely to help. */
-  state: 'done' | 'starting' | 'crashing' | 'stuck'
-  /** Of the container that crashes. */
-  restarts?: number | undefined
+export interface Verdict extends Readiness, Pick<Cause, 'restarts'> {
+  state: 'done' | Cause['state']
 }
 
 const rolloutTypes = ['deployment.apps', 'statefulset.apps', 'daemonset.apps']
@@ -111,34 +101,13 @@ export function judge(
   return { ready, desired, required, ...cause, ...(ready >= required && !rollout && { state: 'done' }) }
 }
 
-type Cause = Pick<Verdict, 'state' | 'restarts'> & { reason: string }
-
-/** Reasons from the kubelet and the controllers that usually need a user to act. */
-const lasting =
-  /^(InvalidImageName|ErrImageNeverPull|CreateContainerConfigError|VolumeMismatch|ClaimLost)|^(ErrImagePull|ImagePullBackOff|FailedMount|FailedCreate|ProvisioningFailed):.*(not found|does not exist|forbidden|denied|unauthorized)/is
-
-function causeOf(from: { reason?: string; message?: string } | undefined): Cause | undefined {
-  const reason = [from?.reason, from?.message].filter(Boolean).join(': ')
-  return reason ? { reason, state: lasting.test(reason) ? 'stuck' : 'starting' } : undefined
-}
-
-/** Its last event, if that is a warning. */
-function warningOf({ metadata }: AnyObject, { events }: Observed): Cause | undefined {
-  const timeOf = (event: KubeEvent): number => Date.parse(event.lastTimestamp ?? event.eventTime ?? '') || 0
-  const last = events
-    .filter(({ involvedObject }) => involvedObject.uid === metadata.uid)
-    .sort((one, other) => timeOf(one) - timeOf(other))
-    .at(-1)
-  return last?.type === 'Warning' ? causeOf(last) : undefined
-}
-
 function whyUnbound(claim: AnyObject | undefined, now: Observed): Cause | undefined {
   if (!claim) return { reason: 'it does not exist', state: 'stuck' }
   const [phase, volume] = [claim.status?.phase, volumeNameOf(claim)]
   if (phase === 'Bound') return undefined
   if (phase === 'Lost' || volume === noVolume) return { reason: 'it has no volume', state: 'stuck' }
   return (
-    warningOf(claim, now) ?? {
+    warningOf(claim, now.events) ?? {
       reason: `it is waiting for ${volume ? `volume ${volume}` : 'a volume'}`,
       state: 'starting',
     }
@@ -151,13 +120,13 @@ const about = (name: string, cause: Cause | undefined): Cause[] =>
 function whyNotRunning(workload: AnyObject, now: Observed): Cause | undefined {
   const causes = podsOf(workload, now.pods)
     .filter((pod) => !isReady(pod))
-    .flatMap((pod) => about(nameOf(pod), withRollbackHint(whyPodUnready(pod, now), pod, workload)))
+    .flatMap((pod) => about(nameOf(pod), withRollbackHint(whyUnreadyWithClaims(pod, now), pod, workload)))
   // A pod that is still starting may be all that the workload needs.
   return (
     causes.find(({ state }) => state === 'starting') ??
     causes[0] ??
     causeOf(conditionOf(workload, 'ReplicaFailure')) ??
-    warningOf(workload, now)
+    warningOf(workload, now.events)
   )
 }
 
@@ -171,50 +140,11 @@ function withRollbackHint(cause: Cause, { metadata }: AnyObject, workload: AnyOb
   return isOutdated ? { ...cause, reason: `${cause.reason}. ${hint}` } : cause
 }
 
-type ContainerState = Partial<
-  Record<'waiting' | 'terminated', { reason?: string; message?: string; exitCode?: number }>
->
-interface ContainerStatus {
-  name: string
-  ready: boolean
-  restartCount: number
-  state?: ContainerState
-  lastState?: ContainerState
-}
-
-function whyPodUnready(pod: AnyObject, now: Observed): Cause {
-  const claims = podVolumes(pod).flatMap((volume) => {
+function whyUnreadyWithClaims(pod: AnyObject, now: Observed): Cause {
+  const [ofClaim] = podVolumes(pod).flatMap((volume) => {
     const name = volume['persistentVolumeClaim']?.claimName
     const claim = now.claims.find(({ metadata }) => metadata.name === name)
     return name ? about(`persistentvolumeclaim/${name}`, whyUnbound(claim, now)) : []
   })
-  const containers = ['initContainerStatuses', 'containerStatuses']
-    .flatMap((field) => (pod.status?.[field] ?? []) as ContainerStatus[])
-    .flatMap((one) => (one.ready ? [] : (whyContainerUnready(one) ?? [])))
-  const [first] = [...claims, ...containers]
-  const unscheduled = causeOf(conditionOf(pod, 'PodScheduled'))
-  if (first) return unscheduled ? { ...first, reason: `${first.reason}; ${unscheduled.reason}` } : first
-  return (
-    unscheduled ??
-    warningOf(pod, now) ??
-    causeOf(conditionOf(pod, 'Ready')) ?? { reason: `it is ${pod.status?.phase}`, state: 'starting' }
-  )
-}
-
-function whyContainerUnready({
-  name,
-  state = {},
-  lastState,
-  restartCount,
-}: ContainerStatus): Cause | undefined {
-  const { waiting, terminated } = state
-  if (waiting?.reason !== 'CrashLoopBackOff' && !terminated?.exitCode)
-    return ['ContainerCreating', 'PodInitializing'].includes(waiting?.reason ?? '')
-      ? undefined
-      : causeOf(waiting)
-  const exit = terminated ?? lastState?.terminated
-  const detail = exit
-    ? `container ${name} exited with code ${exit.exitCode} (${causeOf(exit)?.reason})`
-    : waiting?.message
-  return { reason: `CrashLoopBackOff: ${detail}`, state: 'crashing', restarts: restartCount }
+  return whyPodUnready(pod as Pod, now.events, ofClaim)
 }

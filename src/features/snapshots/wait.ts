@@ -1,10 +1,11 @@
 import { messageOf } from '../../base/errors.ts'
 import { mapLimit } from '../../base/pool.ts'
 import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
+import type { KubeEvent } from '../../kube/workloads/causes.ts'
 import { applyRestore, isTransient } from './apply.ts'
 import { type AnyObject, isClaim, nameOf } from './objects.ts'
 import { maxConcurrentRequests } from './read-namespace.ts'
-import { hasReadiness, judge, type KubeEvent, type Verdict } from './readiness.ts'
+import { hasReadiness, judge, type Verdict } from './readiness.ts'
 import type { Outcome, Step } from './step.ts'
 import { listCore, pathIn, type Target, waitFor } from './target.ts'
 

@@ -18,3 +18,14 @@ export function matches({ matchLabels, matchExpressions }: LabelSelector, { meta
     return operator === 'In' ? isListed : operator === 'NotIn' && !isListed
   })
 }
+
+/** The selector as the API's `labelSelector` parameter takes it. */
+export const selectorText = ({ matchLabels = {}, matchExpressions = [] }: LabelSelector): string =>
+  [
+    ...Object.entries(matchLabels).map(([key, value]) => `${key}=${value}`),
+    ...matchExpressions.map(({ key, operator, values = [] }) =>
+      operator.endsWith('In')
+        ? `${key} ${operator.toLowerCase()} (${values})`
+        : `${operator === 'Exists' ? '' : '!'}${key}`,
+    ),
+  ].join()

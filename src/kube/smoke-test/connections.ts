@@ -14,7 +14,13 @@ import { maxConcurrentRequests, type PodStart, pollMs, type SmokeTestContext } f
 
 const steps = ['dns', 'service', 'network'] as const
 type Step = (typeof steps)[number]
-export type Connections = Record<Step, Finding> & { api?: Finding }
+
+/** One step's result. Without `byNode`, it is the same on every node. */
+interface Judged {
+  all: Finding
+  byNode?: ReadonlyMap<string, Finding>
+}
+export type Connections = Record<Step, Judged> & { api?: Finding }
 
 interface Client {
   node: string
@@ -105,7 +111,13 @@ export async function testConnections(
   const fullName = `${name}.svc.${networking.clusterDomain}`
   const policy = await follow(site, clients, `${fullName} ${urlOf(address)}`, targets)
 
-  const judge = (step: Step, what: (client: Client) => string, summary: string): Finding => {
+  const list = async <T>(path: string): Promise<T[]> => (await site.api.list<T>(path)).items
+  const slices = (of: { namespace: string; name: string }) => list<EndpointSlice>(endpointSlicesPath(of))
+  async function judge(
+    step: Step,
+    what: (client: Client) => string,
+    findCause?: () => Promise<string | undefined>,
+  ): Promise<Judged> {
     const found = clients.map((client): [string, Finding] => {
       const own = evaluateLog(client.log, step)
       if (own.result !== 'failed')
@@ -113,15 +125,17 @@ export async function testConnections(
       const reason = `${what(client)}: ${own.reason}`
       return [client.node, policy ? warning(`${reason}, and ${policy.reason}`) : { ...own, reason }]
     })
-    return ofNodes(found, summary)
+    const all = ofNodes(found, `from ${counted(clients.length, 'node')}`)
+    const cause = all.result === 'failed' ? await findCause?.().catch(() => undefined) : undefined
+    const explained = (finding: Finding): Finding =>
+      cause && finding.result === 'failed' ? { ...finding, reason: `${finding.reason}. ${cause}` } : finding
+    return { all: explained(all), byNode: new Map(found.map(([node, own]) => [node, explained(own)])) }
   }
-  const from = `from ${clients.length} ${clients.length === 1 ? 'node' : 'nodes'}`
-  const list = async <T>(path: string): Promise<T[]> => (await site.api.list<T>(path)).items
-  const slices = (of: { namespace: string; name: string }) => list<EndpointSlice>(endpointSlicesPath(of))
   return {
     ...(apis.length > 0 && { api: judgeApi(clients, apis, policy) }),
-    dns: await withCause(
-      judge('dns', () => `cannot resolve ${fullName}`, from),
+    dns: await judge(
+      'dns',
+      () => `cannot resolve ${fullName}`,
       async () =>
         whyNoDns(
           await slices({ namespace: 'kube-system', name: 'kube-dns' }),
@@ -130,21 +144,17 @@ export async function testConnections(
     ),
     service:
       typeof service === 'string'
-        ? await withCause(
-            judge('service', () => `cannot reach the Service at ${service}`, from),
+        ? await judge(
+            'service',
+            () => `cannot reach the Service at ${service}`,
             async () => whyNoService(await slices({ namespace, name: site.run })),
           )
-        : service,
+        : { all: service },
     network:
       clients.length === 1
-        ? { ...pass('only one node tested'), isVacuous: true }
-        : judge('network', ({ peer }) => `cannot reach the pod at ${peer.address} on ${peer.node}`, from),
+        ? { all: { ...pass('only one node tested'), isVacuous: true } }
+        : await judge('network', ({ peer }) => `cannot reach the pod at ${peer.address} on ${peer.node}`),
   }
-}
-
-async function withCause(finding: Finding, cause: () => Promise<string | undefined>): Promise<Finding> {
-  const text = finding.result === 'failed' ? await cause().catch(() => undefined) : undefined
-  return text ? { ...finding, reason: `${finding.reason}. ${text}` } : finding
 }
 
 /**

@@ -23,6 +23,9 @@ export interface SmokeTestNode {
   images: readonly SmokeTestImage[]
   /** Why the node is skipped. */
   leftOut?: string | undefined
+  architecture: 'amd64' | 'arm64'
+  /** Holdfast can load images only into containerd. */
+  runsContainerd: boolean
 }
 
 /** Most conditions indicate a problem when True. These suffixes indicate the opposite. */
@@ -82,8 +85,8 @@ export function sharingSandboxImages(nodes: readonly SmokeTestNode[]): SmokeTest
 
 function whySkipped(node: Node): string | undefined {
   if (!isReady(node)) return 'not Ready'
-  if (node.spec?.unschedulable) return 'cordoned'
-  return (node.metadata?.labels?.['kubernetes.io/os'] ?? 'linux') === 'linux' ? undefined : 'not Linux'
+  if ((node.metadata?.labels?.['kubernetes.io/os'] ?? 'linux') !== 'linux') return 'not Linux'
+  return node.spec?.unschedulable ? 'cordoned' : undefined
 }
 
 const cordonTaint = 'node.kubernetes.io/unschedulable'
@@ -96,12 +99,15 @@ const kindLabels = [
 
 export function toSmokeTestNode(node: Node, mayPull = false): SmokeTestNode {
   const leftOut = whySkipped(node)
+  const { architecture, containerRuntimeVersion } = node.status?.nodeInfo ?? {}
   return {
     name: node.metadata?.name ?? '',
     kind: JSON.stringify(kindLabels.map((label) => node.metadata?.labels?.[label])),
     taints: (node.spec?.taints ?? []).filter(({ effect }) => effect !== 'PreferNoSchedule'),
     unwell: unhealthyConditions(node),
     images: imagesOf(node, mayPull),
+    architecture: architecture === 'arm64' ? 'arm64' : 'amd64',
+    runsContainerd: containerRuntimeVersion?.startsWith('containerd:') ?? true,
     ...(leftOut && { leftOut }),
   }
 }

@@ -1,4 +1,6 @@
 import { randomBytes } from 'node:crypto'
+import type { NodeTest } from '../../core/baseline/baseline.ts'
+import type { NodeResult } from '../../core/baseline/compare.ts'
 import { isKubeReason, type KubeApi } from '../api/api.ts'
 import type { Namespace, Node, Service } from '../api/objects.ts'
 import { apiAddresses, type Connections, type Networking, testConnections } from './connections.ts'
@@ -63,15 +65,12 @@ async function listNodes(api: KubeApi, mayPull = false): Promise<SmokeTestNode[]
   return sharingSandboxImages(nodes)
 }
 
-const skipped = (why: string): Connections => {
-  const finding = warning(`skipped: ${why}`)
-  return { dns: finding, service: finding, network: finding }
-}
+const skipped = (why: string): Finding => warning(`skipped: ${why}`)
 
-export type PodStepsResult = SmokeTestResult<'pods' | Exclude<keyof Connections, 'api'>>
+export type PodStepsResult = SmokeTestResult<NodeTest>
 
-const withoutPods = (pods: Finding): PodStepsResult => ({
-  findings: { pods, ...skipped('no pod has started') },
+const withoutPods = (pods: Finding, rest = skipped('no pod has started')): PodStepsResult => ({
+  findings: { pods, dns: rest, service: rest, network: rest },
   nodes: [],
   withoutBusybox: [],
 })
@@ -100,8 +99,9 @@ export async function runSmokeTest(api: KubeApi, options: SmokeTestOptions): Pro
     const rest = skipped('the smoke test has no namespace')
     // A Secret that cannot be decrypted is still worth reporting.
     const listed = await listSecrets(api, limits)
-    const secrets = listed.result === 'passed' ? rest.dns : listed
-    return { findings: { pods: rest.dns, ...rest, secrets, namespace: site }, nodes: [], withoutBusybox: [] }
+    const secrets = listed.result === 'passed' ? rest : listed
+    const { findings, ...none } = withoutPods(rest, rest)
+    return { findings: { ...findings, secrets, namespace: site }, ...none }
   }
   // Kubernetes waits five seconds before emptying a namespace, so test deletion on a second one while the pods start.
   const wait = { timeoutMs: limits.deleteMs, signal }
@@ -120,30 +120,50 @@ export async function runSmokeTest(api: KubeApi, options: SmokeTestOptions): Pro
   return { findings: { ...findings, secrets, namespace: refused ?? namespace }, ...rest }
 }
 
-export interface NodeFinding extends Finding {
-  /** False if no pod could be created, which says nothing about the node. */
-  hadPod: boolean
+export interface TestedNode extends NodeResult {
+  lacksBusybox: boolean
 }
 
 /**
- * Starts a pod on each of these nodes, without the scheduler.
- * @returns findings by node, omitting NotReady and cordoned nodes
+ * Tests pod start and connections on each chosen node, also if it is cordoned.
+ * @param choose gets every node
  */
 export async function testNodes(
   api: KubeApi,
-  names: readonly string[],
-  { limits, signal }: Pick<SmokeTestOptions, 'limits' | 'signal'>,
-): Promise<Map<string, NodeFinding>> {
-  const nodes = (await listNodes(api)).filter(({ name, leftOut }) => names.includes(name) && !leftOut)
+  options: Pick<SmokeTestOptions, 'choose' | 'networking' | 'limits' | 'signal'>,
+): Promise<Map<string, TestedNode>> {
+  const nodes = options.choose(await listNodes(api))
   if (nodes.length === 0) return new Map()
-  // Stuck namespaces do not prevent workloads from starting.
-  const site = await setUp(api, signal, 'warning')
-  if ('result' in site) return new Map(nodes.map(({ name }) => [name, { ...site, hadPod: false }]))
-  try {
-    const starts = await startPods(site, nodes, { timeoutMs: limits.startMs, skipsScheduler: true })
-    return new Map(
-      starts.map((one) => [one.node.name, { ...withConditions(one), hadPod: one.pod !== undefined }]),
+  const withoutPod = (pods: Finding): Map<string, TestedNode> =>
+    new Map(
+      nodes.map(({ name }) => [
+        name,
+        { tests: withoutPods(pods).findings, hadPod: false, lacksBusybox: false },
+      ]),
     )
+  // Stuck namespaces do not prevent workloads from starting.
+  const site = await setUp(api, options.signal, 'warning')
+  if ('result' in site) return withoutPod(site)
+  try {
+    const { starts, servers, connections, withoutBusybox } = await exercise(site, nodes, options, true)
+    const resultOf = (start: PodStart): TestedNode => {
+      const { name } = start.node
+      const lacksBusybox = withoutBusybox.includes(name)
+      const unserved = skipped(lacksBusybox ? 'no BusyBox image' : 'no pod has started')
+      const on = (step: 'dns' | 'service' | 'network'): Finding => {
+        const { all, byNode } = connections[step]
+        if (!servers.includes(start)) return unserved
+        return all.isVacuous ? skipped('no pod on another node') : (byNode?.get(name) ?? all)
+      }
+      const tests = {
+        pods: withConditions(start),
+        dns: on('dns'),
+        service: on('service'),
+        network: on('network'),
+      }
+      return { tests, hadPod: start.pod !== undefined, lacksBusybox }
+    }
+    return new Map(starts.map((start) => [start.node.name, resultOf(start)]))
   } finally {
     await tearDown(site)
   }
@@ -188,47 +208,60 @@ const withConditions = ({ node: { unwell }, finding: { result, reason } }: PodSt
   reason: result === 'failed' && unwell.length > 0 ? `${reason} (the node has ${unwell.join(', ')})` : reason,
 })
 
-async function testPods(
+/** Starts a pod on each node, and tests the connections of those that have BusyBox. */
+async function exercise(
   site: SmokeTestContext,
-  { networking, choose, leftOut, limits, mayPull, testsApi }: SmokeTestOptions,
+  nodes: readonly SmokeTestNode[],
+  { networking, limits, testsApi }: Pick<SmokeTestOptions, 'networking' | 'limits' | 'testsApi'>,
+  skipsScheduler: boolean,
 ) {
   const { api, namespace } = site
-  const all = (await listNodes(api, mayPull)).map((node) => ({
-    ...node,
-    leftOut: leftOut?.get(node.name) ?? node.leftOut,
-  }))
-  const nodes = choose(all.filter((node) => !node.leftOut))
   const [apis, service, starts] = await Promise.all([
     testsApi ? apiAddresses(api) : [],
     api.create<Service>(`${pathOf(namespace)}/services`, smokeTestService(site.run)).then(
       ({ spec }) => spec?.clusterIP ?? '',
       (error: unknown) => refusal('creating a Service', error),
     ),
-    startPods(site, nodes, { timeoutMs: limits.startMs, skipsScheduler: false }),
+    startPods(site, nodes, { timeoutMs: limits.startMs, skipsScheduler }),
   ])
   const started = starts.filter(({ finding }) => finding.result === 'passed')
   const servers = started.filter(hasBusybox)
   const withoutBusybox = starts
     .filter((one) => one.finding.needsOtherImage || (started.includes(one) && !hasBusybox(one)))
     .map(({ node }) => node.name)
-  const lacking = `no BusyBox image on ${withoutBusybox.join(', ')}`
-  const connections =
+  const unserved = {
+    all: skipped(withoutBusybox.length > 0 ? lacking(withoutBusybox) : 'no pod has started'),
+  }
+  const connections: Connections =
     servers.length > 0
       ? await testConnections(site, servers, { networking, service, apis, timeoutMs: limits.connectMs })
-      : skipped(withoutBusybox.length > 0 ? lacking : 'no pod has started')
+      : { dns: unserved, service: unserved, network: unserved }
+  return { starts, servers, connections, withoutBusybox }
+}
+
+const lacking = (nodes: readonly string[]): string => `no BusyBox image on ${nodes.join(', ')}`
+
+async function testPods(site: SmokeTestContext, options: SmokeTestOptions) {
+  const { choose, leftOut, mayPull } = options
+  const all = (await listNodes(site.api, mayPull)).map((node) => ({
+    ...node,
+    leftOut: leftOut?.get(node.name) ?? node.leftOut,
+  }))
+  const nodes = choose(all.filter((node) => !node.leftOut))
+  const { starts, servers, connections, withoutBusybox } = await exercise(site, nodes, options, false)
   const inPart = (finding: Finding): Finding =>
     finding.result === 'passed' && withoutBusybox.length > 0
-      ? warning(`${finding.reason}; ${lacking}`)
+      ? warning(`${finding.reason}; ${lacking(withoutBusybox)}`)
       : finding
   const findings = {
     pods: evaluateStarts(all, starts),
-    dns: inPart(connections.dns),
-    service: inPart(connections.service),
+    dns: inPart(connections.dns.all),
+    service: inPart(connections.service.all),
     ...(connections.api && { api: inPart(connections.api) }),
     network:
       servers.length === 1 && starts.length > 1
-        ? warning('skipped: only one pod can serve')
-        : inPart(connections.network),
+        ? skipped('only one pod can serve')
+        : inPart(connections.network.all),
   }
   return { findings, nodes: nodes.map(({ name }) => name), withoutBusybox }
 }

@@ -1,17 +1,18 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { RotatedKeys } from '../../base/constants.ts'
 import { asStep, type Progress, warn } from '../../base/events.ts'
 import { reencryptSecrets } from '../../control-plane/old-keys.ts'
 import type { RotationAction, RotationTask } from '../../control-plane/rotation.ts'
+import type { Effect } from '../../core/baseline/baseline.ts'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { reportBackupKeys } from '../backups/keys.ts'
+import { openGuard } from '../baseline/guard.ts'
 import { throwOnProblems } from '../cluster/create.ts'
 import { untilClusterReady } from '../cluster/validate.ts'
 import { restartOlder } from '../components/component.ts'
 import { refuseLostLock, withLockedCluster } from '../lock.ts'
-import { type Cluster, clusterOf, type Operation, throwIfStopped } from '../operation.ts'
+import { type Cluster, clusterOf, type Operation, pause, throwIfStopped } from '../operation.ts'
 
 const common = { begin: 'Distribute new keys to masters and spares', end: 'Finish the rotation' }
 const titles: Record<RotatedKeys, Record<RotationAction, string>> = {
@@ -37,6 +38,15 @@ const titles: Record<RotatedKeys, Record<RotationAction, string>> = {
     retire: 'Keep the old key for older backups',
   },
 }
+
+const stageEffect = (title: string): Effect => ({
+  action: 'rotate',
+  title,
+  takes: [],
+  changes: [],
+  onlyAddsMachines: false,
+  steps: [title],
+})
 
 /** Kubernetes client libraries reload a pod's token once a minute. */
 const rereadSeconds = 75
@@ -67,7 +77,7 @@ export const previewRotation = async (
  */
 export async function rotateKeys(operation: Operation, name: string, keys: RotatedKeys): Promise<number> {
   let secrets = 0
-  const rotated = await withLockedCluster(operation, name, async (opened, lock) => {
+  await withLockedCluster(operation, name, async (opened, lock) => {
     let cluster = opened
     async function step(title: string, run: (progress: Progress) => Promise<unknown>): Promise<void> {
       throwIfStopped(operation)
@@ -94,25 +104,27 @@ export async function rotateKeys(operation: Operation, name: string, keys: Rotat
           timeoutMs: admissionTimeoutMs,
         })
     }
+    const guard = openGuard(operation, { cluster: () => cluster, steps: Object.values(titles[keys]) })
     for (const task of await plan(operation, cluster, keys)) {
       if (task === 'validate') await untilClusterReady(operation, cluster)
       else if (!task.action) await run(task)
-      else await asStep(operation.report, task.action, titles[keys][task.action], (shown) => run(task, shown))
+      else {
+        const title = titles[keys][task.action]
+        await guard.before(stageEffect(title))
+        await asStep(operation.report, task.action, title, (shown) => run(task, shown))
+      }
     }
-    return cluster
+    await backUpAfter(
+      operation,
+      cluster,
+      `The newest backup still has the old ${keys === 'ca' ? 'CAs' : 'key'}`,
+    )
+    await guard.finish()
   })
-  await backUpAfter(
-    operation,
-    rotated,
-    `The newest backup still has the old ${keys === 'ca' ? 'CAs' : 'key'}`,
-  )
   return secrets
 }
 
 async function untilReread(operation: Operation, progress: Progress): Promise<void> {
   progress(`waiting ${rereadSeconds} s for pods to reload them`)
-  for (let second = 0; second < rereadSeconds; second++) {
-    throwIfStopped(operation)
-    await sleep(1_000)
-  }
+  await pause(operation, rereadSeconds * 1_000)
 }

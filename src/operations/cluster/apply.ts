@@ -6,16 +6,17 @@ import { destinationOf } from '../../spec/backups.ts'
 import { ignoreUnreadable } from '../../state/backups/backup.ts'
 import type { Declared } from '../../state/declared.ts'
 import { startEncrypting } from '../../state/pki/cluster-pki.ts'
-import { readGenesis } from '../../state/store/etcd-records.ts'
+import { readGenesis, readSeatRecords } from '../../state/store/etcd-records.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { HeldLock } from '../../state/store/lock.ts'
 import { type StateStore, StoreConflictError } from '../../state/store/store.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { backupsOf, pruneBackups } from '../backups/store.ts'
+import { guardSteps } from '../baseline/for-plan.ts'
 import { journalled } from '../journal.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
-import { clusterOf, type Operation } from '../operation.ts'
-import { runSteps } from '../run-steps.ts'
+import { type Cluster, clusterOf, type Operation } from '../operation.ts'
+import { type Act, runSteps } from '../run-steps.ts'
 import { pruneSettings } from '../settings/known-good.ts'
 import { actOn } from './act.ts'
 import { throwOnProblems } from './create.ts'
@@ -47,6 +48,8 @@ export interface ApplyOptions
   wait?: boolean
   /** Timeout for every check to pass again after adding a machine. Default: 10 minutes. */
   completeWithinMs?: number
+  /** Existing hosts that are lost. The plan then is a repair, which a regression does not stop. */
+  lost?: readonly string[]
 }
 
 export interface Applied extends Plan {
@@ -130,7 +133,19 @@ async function applyPlan(
   if (await store.get(keys.disposable(cluster.name))) await store.delete(keys.disposable(cluster.name))
   await pruneBackups(operation, cluster)
   await cloud.refreshNetwork?.(cluster.name)
-  if (plan.steps.length === 0) return false
+  const { lost = [] } = options
+  const { guard, drain } = (await staysRunning(operation, cluster, plan))
+    ? guardSteps(operation, cluster, plan.steps, {
+        drain: options.drain,
+        broken: [...plan.roll.broken, ...lost],
+        isRepair: lost.length > 0,
+        timeoutMs: options.completeWithinMs,
+      })
+    : { guard: undefined, drain: { ...options.drain, stop: operation.stop } }
+  if (plan.steps.length === 0) {
+    await guard?.finish()
+    return false
+  }
   await fetchAssets(operation, declared.declaration.cluster)
   const hasCharts = plan.steps.some(isChartStep)
   // Before the first step, so that nothing changes if there is no Helm.
@@ -141,8 +156,7 @@ async function applyPlan(
   return journalled(store, cluster.name, 'update', async (journal) => {
     await journal.planned(plan.steps)
     const timeoutMs = options.completeWithinMs ?? completeWithinMs
-    const gate = openGate(operation, cluster, plan.roll)
-    const drain = { ...options.drain, stop: operation.stop }
+    const gate = openGate(operation, cluster, plan.roll, guard)
     const at = {
       operation,
       cluster,
@@ -155,8 +169,14 @@ async function applyPlan(
     }
     let begun = false
     let hasGrown = false
-    await runSteps(operation, plan.steps, (step, progress) => actOn(at, step, progress), {
+    const act: Act = async (step, progress) => {
+      if (step.action !== 'uncordon-node' || ((await guard?.admits(step.node)) ?? true))
+        await actOn(at, step, progress)
+    }
+    await runSteps(operation, plan.steps, act, {
       journal,
+      guard,
+      awaitsMachines: options.wait ?? false,
       before: async (batch) => {
         await refuseLostLock(lock, cluster.name)
         await throwIfChanged(store, declared)
@@ -166,16 +186,30 @@ async function applyPlan(
         begun ||= batch.some(({ action }) => action === 'replace-machine')
         if (begun) await requireReady(cluster.name, gate.pass(batch, limitMs))
       },
+      after: async () => {
+        if (drain.cloudOnly) return
+        if (begun) await requireReady(cluster.name, gate.pass('end', timeoutMs))
+        else if (options.wait)
+          await requireReady(
+            cluster.name,
+            validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true, withCharts: hasCharts }),
+          )
+      },
     })
-    if (begun && !drain.cloudOnly) await requireReady(cluster.name, gate.pass('end', timeoutMs))
-    else if (options.wait && !drain.cloudOnly)
-      await requireReady(
-        cluster.name,
-        validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true, withCharts: hasCharts }),
-      )
     await pruneSettings(store, plan.settings.declaration, () => cloud.observe(cluster.name))
     return drain.cloudOnly === true || (gate.lastHealth()?.failing.length ?? 0) > 0
   })
+}
+
+/** Whether the cluster has masters both before and after the plan, so that applications can be compared. */
+async function staysRunning({ store }: Operation, cluster: Cluster, { steps }: Plan): Promise<boolean> {
+  const { name, cloud, declaration } = cluster
+  if (declaration.cluster.spec.hosts) return steps.every(({ action }) => action !== 'found-cluster')
+  return (
+    declaration.groups.some(({ spec }) => spec.role === 'master' && spec.size > 0) &&
+    (await readSeatRecords(store, name)).length > 0 &&
+    (await cloud.observe(name, { needsWorkers: false })).machines.some(({ role }) => role === 'master')
+  )
 }
 
 /** @throws StoreConflictError if a document has changed since the plan was made. */

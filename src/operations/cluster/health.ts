@@ -17,11 +17,10 @@ import {
   unproven,
 } from '../../core/plan/roll.ts'
 import type { PlanStep } from '../../core/steps.ts'
-import { failure } from '../../kube/smoke-test/findings.ts'
 import { refuseDeleted } from '../../state/declared.ts'
+import type { Guard } from '../baseline/guard.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { withEtcdMembers } from './etcd.ts'
-import { smokeTestMachines } from './smoke-test.ts'
 import { testControllerManager } from './test-controller-manager.ts'
 
 /** Each poll runs every check, and new machines need the CPU too. */
@@ -85,7 +84,12 @@ interface Gate {
   lastHealth(): Health | undefined
 }
 
-export function openGate(operation: Operation, cluster: Cluster, begun: Roll): Gate {
+export function openGate(
+  operation: Operation,
+  cluster: Cluster,
+  begun: Roll,
+  guard: Pick<Guard, 'test'> | undefined,
+): Gate {
   const { cloud } = cluster
   let roll = begun
   let lastHealth: Health | undefined
@@ -111,16 +115,13 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
    * a drain, because the evicted pods could not be recreated.
    */
   async function startPodsOn(machines: readonly string[], isBeforeDrain: boolean): Promise<Obstacle[]> {
-    if (machines.length === 0) return []
+    if (machines.length === 0 || !guard) return []
     if (failedSmokeTest && performance.now() - failedSmokeTest.atMs < smokeTestPauseMs)
       return failedSmokeTest.obstacles
-    const findings = await smokeTestMachines(operation, cluster, machines).catch(
-      (error: unknown) =>
-        new Map(machines.map((id) => [id, { ...failure(messageOf(error)), hadPod: false }])),
-    )
-    throwIfStopped(operation)
     const found: Obstacle[] = []
-    for (const [id, { result, reason, hadPod }] of findings) {
+    for (const [id, { tests, hadPod }] of await guard.test(machines)) {
+      if (!machines.includes(id)) continue
+      const { result, reason } = tests.pods
       if (result !== 'failed') roll = { ...roll, proven: [...roll.proven, id] }
       if (result === 'failed' && (hadPod || isBeforeDrain))
         found.push({ title: `Pods start on ${id}`, reason })

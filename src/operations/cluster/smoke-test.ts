@@ -1,5 +1,4 @@
 import { randomInt } from 'node:crypto'
-import type { Architecture } from '../../assets/architecture.ts'
 import { messageOf } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import type { CheckResult } from '../../control-plane/checks/check.ts'
@@ -7,12 +6,11 @@ import { failed, notChecked, passed } from '../../control-plane/checks/check.ts'
 import type { ApiContext } from '../../control-plane/checks/context.ts'
 import { reporting, stoppedMachines } from '../../control-plane/checks/stopped.ts'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
-import type { Node } from '../../kube/api/objects.ts'
 import { undiscoveredIn } from '../../kube/smoke-test/causes.ts'
 import type { Finding, SmokeTestStep } from '../../kube/smoke-test/findings.ts'
 import { failure, smokeTestSteps, warning } from '../../kube/smoke-test/findings.ts'
-import { sample } from '../../kube/smoke-test/nodes.ts'
-import type { NodeFinding, SmokeTestOptions } from '../../kube/smoke-test/smoke-test.ts'
+import { type SmokeTestNode, sample, toSmokeTestNode } from '../../kube/smoke-test/nodes.ts'
+import type { SmokeTestOptions, TestedNode } from '../../kube/smoke-test/smoke-test.ts'
 import { longTimeouts, runSmokeTest, shortTimeouts, testNodes } from '../../kube/smoke-test/smoke-test.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster, Operation } from '../operation.ts'
@@ -27,8 +25,8 @@ const titles: Record<SmokeTestStep | 'api', string> = {
   namespace: 'A namespace can be deleted',
 }
 
-const maxNodes = 12
-const apiLimits = { timeoutMs: 5_000, writeTimeoutMs: admissionTimeoutMs }
+export const maxNodes = 12
+export const apiLimits = { timeoutMs: 5_000, writeTimeoutMs: admissionTimeoutMs }
 
 const asCheck = (step: keyof typeof titles, { result, reason, isVacuous }: Finding): CheckResult => ({
   name: `trial-${step}`,
@@ -61,7 +59,11 @@ export async function smokeTestChecks(
       withAdminApi(cluster, (api) => runSmokeTest(api, { ...options, mayPull }), apiLimits)
     const first = await run()
     const lacking = nodes.filter(({ metadata }) => first.withoutBusybox.includes(metadata?.name ?? ''))
-    await loadBusybox(operation, cluster, lacking.filter(runsContainerd))
+    await loadBusybox(
+      operation,
+      cluster,
+      lacking.map((node) => toSmokeTestNode(node)),
+    )
     const { findings } = lacking.length > 0 && !operation.stop.aborted ? await run(true) : first
     // The built-in metrics-server starts late, or waits for a pod network. Its own check decides if that is a fault.
     const { reason } = findings.namespace
@@ -91,26 +93,24 @@ async function knownToBeDown(context: ApiContext): Promise<Map<string, string>> 
   )
 }
 
-const runsContainerd = ({ status }: Node): boolean =>
-  status?.nodeInfo?.containerRuntimeVersion?.startsWith('containerd:') ?? true
-
 /** Holdfast's sandbox image has BusyBox, but the official one on existing hosts does not. */
-async function loadBusybox(operation: Operation, cluster: Cluster, nodes: readonly Node[]): Promise<void> {
+async function loadBusybox(
+  operation: Operation,
+  cluster: Cluster,
+  lacking: readonly SmokeTestNode[],
+): Promise<void> {
   const { home, report, stop } = operation
+  const nodes = lacking.filter(({ runsContainerd }) => runsContainerd)
   if (nodes.length === 0 || stop.aborted) return
   const [{ remoteSoftware }, { loadImage }] = await Promise.all([
     import('../../clouds/software.ts'),
     import('../machines/load-image.ts'),
   ])
   const software = remoteSoftware({ cache: home.cache, report, stop })
-  const byArchitecture = Map.groupBy(
-    nodes,
-    ({ status }): Architecture => (status?.nodeInfo?.architecture === 'arm64' ? 'arm64' : 'amd64'),
-  )
-  for (const [architecture, some] of byArchitecture) {
+  for (const [architecture, some] of Map.groupBy(nodes, (node) => node.architecture)) {
     try {
       const path = await software.busybox(architecture)
-      const only = some.map(({ metadata }) => metadata?.name ?? '')
+      const only = some.map(({ name }) => name)
       await loadImage(operation, cluster, { source: path, path, isOwn: true, only })
     } catch (error) {
       warn(report, `Cannot load the smoke test image: ${messageOf(error)}`)
@@ -118,14 +118,29 @@ async function loadBusybox(operation: Operation, cluster: Cluster, nodes: readon
   }
 }
 
-/** Tests whether a pod starts on each node. See `tryNodes`. */
-export const smokeTestMachines = (
+/** Runs `testNodes`, and loads BusyBox where it is missing. @param loaded the nodes on which that has been tried */
+export async function smokeTestNodes(
   operation: Operation,
   cluster: Cluster,
-  machines: readonly string[],
-): Promise<Map<string, NodeFinding>> =>
-  withAdminApi(
-    cluster,
-    (api) => testNodes(api, machines, { limits: longTimeouts, signal: operation.stop }),
-    apiLimits,
-  )
+  { choose, limits }: Pick<SmokeTestOptions, 'choose' | 'limits'>,
+  loaded: Set<string>,
+): Promise<Map<string, TestedNode>> {
+  const { networking } = cluster.declaration.cluster.spec
+  let chosen: SmokeTestNode[] = []
+  const options = {
+    networking,
+    limits,
+    signal: operation.stop,
+    choose(all: readonly SmokeTestNode[]): SmokeTestNode[] {
+      chosen = choose(all)
+      return chosen
+    },
+  }
+  const run = () => withAdminApi(cluster, (api) => testNodes(api, options), apiLimits)
+  const first = await run()
+  const lacking = chosen.filter(({ name }) => first.get(name)?.lacksBusybox && !loaded.has(name))
+  if (lacking.length === 0) return first
+  for (const { name } of lacking) loaded.add(name)
+  await loadBusybox(operation, cluster, lacking)
+  return run()
+}

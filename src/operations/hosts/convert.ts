@@ -19,6 +19,7 @@ import { assumeCurrent, hasSpares, masterNames } from '../../spec/host-roles.ts'
 import type { CurrentHost, Declaration } from '../../spec/types.ts'
 import { readDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
+import { guardSteps } from '../baseline/for-plan.ts'
 import { actOn } from '../cluster/act.ts'
 import type { Applied } from '../cluster/apply.ts'
 import { type ChangeOptions, changeCluster, type ShownChange } from '../cluster/change.ts'
@@ -121,7 +122,7 @@ async function undoFirst(
   operation: Operation,
   cluster: string,
   change: (declaration: Declaration) => Declaration,
-  { apply }: ChangeOptions,
+  { apply, drain }: ChangeOptions,
 ): Promise<ShownChange> {
   const kubeadm = await operation.hostsProvider()
   const plan = async (): Promise<ShownChange> => {
@@ -153,7 +154,7 @@ async function undoFirst(
     }
   }
   if (!apply) return plan()
-  const done = await withOperationLock(operation, cluster, async () => {
+  return withOperationLock(operation, cluster, async () => {
     const shown = await plan()
     throwOnProblems(shown.problems, `The conversion of ${cluster} cannot be undone`)
     const declared = await readDeclared(operation.store, cluster)
@@ -164,13 +165,15 @@ async function undoFirst(
       isUndone: true,
     })
     const at = { operation, cluster: await openCluster(operation, cluster) }
-    await runSteps(operation, shown.steps, (step) => actOn(at, step), {})
+    const { guard } = guardSteps(operation, at.cluster, shown.steps, { drain, isRepair: true })
+    const after = async (): Promise<void> => {
+      const undone = await openCluster(operation, cluster)
+      await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true }).finally(
+        // The agents are gone even if the cluster is unhealthy.
+        () => releaseObjects(operation, undone),
+      )
+    }
+    await runSteps(operation, shown.steps, (step) => actOn(at, step), { guard, after })
     return shown
   })
-  const undone = await openCluster(operation, cluster)
-  await validateCluster(operation, undone, { waitMs: 5 * 60_000, mustPass: true }).finally(
-    // The agents are gone even if the cluster is unhealthy.
-    () => releaseObjects(operation, undone),
-  )
-  return done
 }

@@ -15,6 +15,7 @@ import { assumeCurrent, hasSpares, hostsOf, masterNames, mastersAmong } from '..
 import type { ClusterSpec, CurrentHost, Declaration, HostSpec } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
 import { declaredClusters, readDeclared } from '../../state/declared.ts'
+import { guardSteps } from '../baseline/for-plan.ts'
 import { actOn } from '../cluster/act.ts'
 import { changeCluster } from '../cluster/change.ts'
 import { type Excuse, findLosses, lossProblems, refuseNewLosses } from '../cluster/losses.ts'
@@ -83,6 +84,7 @@ export async function removeHost(
   // The disks of a lost host are not touched. Only the PVCs that go with its pods and its Node are.
   const isExcused: Excuse = ({ kind }) => why !== undefined && kind !== 'claim'
   const host = [{ id: name }]
+  const lost = why === undefined ? [] : [name]
   const losses = [
     ...lossProblems(await findLosses(operation, await openCluster(operation, cluster), host), isExcused),
     ...(why === undefined ? await disruptionWarnings(access, { drained: [[name]] }) : []),
@@ -97,7 +99,12 @@ export async function removeHost(
   // The agents must forget a spare and its BMC first, because the machine may be used for something else.
   const plan =
     choosesRoles || hosts.some((host) => host.name === name && host.power)
-      ? await changeCluster(operation, cluster, change, { apply, drain, ...(choosesRoles && roleChange) })
+      ? await changeCluster(operation, cluster, change, {
+          apply,
+          drain,
+          lost,
+          ...(choosesRoles && roleChange),
+        })
       : undefined
   const step: StepDescription & ChangeHosts = {
     action: 'remove-host',
@@ -108,12 +115,15 @@ export async function removeHost(
   }
   if (apply)
     await withLockedCluster(operation, cluster, async (opened) => {
-      const at = { operation, cluster: opened, drain: { ...drain, stop: operation.stop } }
+      const { guard, ...settings } = guardSteps(operation, opened, [step], { drain, broken: lost })
+      const at = { operation, cluster: opened, ...settings }
       const before = (): Promise<void> => refuseNewLosses(operation, opened, host, { isExcused })
-      await runSteps(operation, [step], (one) => actOn(at, one), { before })
-      const declared = await readDeclared(operation.store, cluster)
-      await writeDeclared(operation, declared, withoutHost(declared.declaration, name))
-      await amendSpec(operation, cluster, (declaration) => withoutHost(declaration, name))
+      const after = async (): Promise<void> => {
+        const declared = await readDeclared(operation.store, cluster)
+        await writeDeclared(operation, declared, withoutHost(declared.declaration, name))
+        await amendSpec(operation, cluster, (declaration) => withoutHost(declaration, name))
+      }
+      await runSteps(operation, [step], (one) => actOn(at, one), { before, after, guard })
     })
   const { steps = [], quorum = [], problems = [] } = plan ?? {}
   return { cluster, steps: [...steps, step], quorum, problems: [...problems, ...losses] }

@@ -20,13 +20,14 @@ import { planReboots, type RebootPlan, whyHalt } from '../../core/plan/reboot.ts
 import type { DrainSettings, PlanStep } from '../../core/steps.ts'
 import { hostsOf } from '../../spec/host-roles.ts'
 import { andList } from '../../spec/nearest.ts'
+import { type Guarded, guardSteps } from '../baseline/for-plan.ts'
 import type { ShownChange } from '../cluster/change.ts'
 import { throwOnProblems } from '../cluster/create.ts'
 import { readBootFindings } from '../diagnosis/diagnose.ts'
 import { journalled } from '../journal.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
 import { machineNotFound } from '../machines/machines.ts'
-import { currentSpec, type Operation } from '../operation.ts'
+import { currentSpec, type Operation, openCluster } from '../operation.ts'
 import { type Act, runSteps } from '../run-steps.ts'
 
 export interface RebootOptions {
@@ -77,7 +78,14 @@ export async function rebootHosts(
     throwOnProblems(run.problems, `The hosts of ${cluster} cannot be rebooted now`)
     refuseLosses(operation, run.problems)
     for (const { message } of run.problems) operation.report({ type: 'warning', message })
-    if (run.steps.length > 0) await runReboots(operation, run, options, () => refuseLostLock(lock, cluster))
+    const guarded = guardSteps(operation, await openCluster(operation, cluster), run.steps, {
+      drain: options.drain,
+      broken: run.excused,
+    })
+    const checkLock = (): Promise<void> => refuseLostLock(lock, cluster)
+    await (run.steps.length > 0
+      ? runReboots(operation, run, { ...options, ...guarded }, checkLock)
+      : guarded.guard?.finish())
     await run.turns.forget()
     return { ...shown(cluster, run), mayBeIncomplete: stillExcused(run).length > 0 }
   })
@@ -191,7 +199,7 @@ const nodesOf = (steps: readonly PlanStep[]): string[] =>
 async function runReboots(
   operation: Operation,
   run: Run,
-  { patch, ifNeeded, force, drain, backWithinMs = defaultBackWithinMs }: RebootOptions,
+  { patch, ifNeeded, force, drain, guard, backWithinMs = defaultBackWithinMs }: RebootOptions & Guarded,
   checkLock: () => Promise<void>,
 ): Promise<void> {
   const { context, observed, steps, turns } = run
@@ -202,7 +210,7 @@ async function runReboots(
   const act: Act = async (step, progress) => {
     const node = observed.nodes.find(({ name }) => nodesOf([step]).includes(name))
     if (!node) throw new Error(`${step.where} is not a node`)
-    const own = { patch, ifNeeded, backWithinMs, turns, progress, drain: { ...drain, stop: operation.stop } }
+    const own = { patch, ifNeeded, backWithinMs, turns, progress, drain }
     await rebootHost(
       {
         ...context,
@@ -223,12 +231,13 @@ async function runReboots(
     await journal.planned(steps)
     await runSteps(operation, steps, act, {
       journal,
+      guard,
+      after: () => untilSafe([], graceMs, () => {}),
       async before(next) {
         await checkLock()
         batch = nodesOf(next)
       },
     })
-    await untilSafe([], graceMs, () => {})
   })
 }
 

@@ -45,10 +45,10 @@ function planOf(text: string, request = {}, strayMembers: string[] = []) {
 describe('the plan', () => {
   test.each([
     ['A:leads B C d e', {}, 'd e B C A', ''],
-    ['A B:leads C d e f', { maxUnavailable: 2 }, 'd+e f A C B', ''],
-    ['A B C d e f g', { maxUnavailable: '50%' }, 'd+e f+g A B C', ''],
-    ['A B C d e f g', { maxUnavailable: '50%', due: ['A', 'f', 'g'] }, 'f+g A', ''],
-    ['A B C d:nginx e f', { maxUnavailable: '100%' }, 'e+f d A B C', 'warning d'],
+    ['A B:leads C d e f', { maxUnavailable: 2 }, 'd e+f A C B', ''],
+    ['A B C d e f g', { maxUnavailable: '50%' }, 'd e+f g A B C', ''],
+    ['A B C d e f g', { maxUnavailable: '50%', due: ['A', 'e', 'f', 'g'] }, 'e f+g A', ''],
+    ['A B C d:nginx e f g', { maxUnavailable: '100%' }, 'e f+g d A B C', 'warning d'],
     ['A d', {}, 'd A', 'warning A'],
     ['A B d', { due: ['B'] }, 'B', 'warning B'],
     ['A B C:drained:leads d e:drained', {}, 'e d C A B', ''],
@@ -56,7 +56,7 @@ describe('the plan', () => {
     ['A B C:silent d', {}, 'C d A B', 'warning C'],
     ['A B:silent C:noapi D E', { maxUnavailable: 9 }, 'B C A D E', 'warning B, warning C'],
     ['A B C:off:silent', { rebooting: ['C'] }, 'C A B', ''],
-    ['A B C d e:off f', { rebooting: ['e'], maxUnavailable: 3 }, 'e d+f A B C', ''],
+    ['A B C d e:off f g', { rebooting: ['e'], maxUnavailable: 3 }, 'e d f+g A B C', ''],
     ['A B C d e:off', { due: ['d'] }, 'd', 'warning e'],
     ['A B C:off d', { due: [] }, '', ''],
   ])('%s with %j is %s', (cluster, request, order, problems) => {

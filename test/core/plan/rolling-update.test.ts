@@ -146,18 +146,18 @@ describe('a rolling update', () => {
 
     expect(story(batched, made(four), { force: true, groups: ['nodes'] })).toEqual([
       'replace-machine machine nodes-0',
-      '  replace-machine machine nodes-1',
+      'replace-machine machine nodes-1',
       '  replace-machine machine nodes-2',
-      'replace-machine machine nodes-3',
+      '  replace-machine machine nodes-3',
     ])
 
     const shares = withGroups(four, () => ({ rollingUpdate: { maxSurge: '10%', maxUnavailable: '30%' } }))
     expect(story(shares, made(four), { force: true, groups: ['nodes'] })).toEqual([
       'set-group group nodes to 5 1.36.3',
       'replace-machine machine nodes-0',
-      '  replace-machine machine nodes-1',
-      'replace-machine machine nodes-2',
-      '  replace-machine machine nodes-3 (and shrink)',
+      'replace-machine machine nodes-1',
+      '  replace-machine machine nodes-2',
+      'replace-machine machine nodes-3 (and shrink)',
     ])
   })
 

@@ -19,7 +19,7 @@ const configurations = (kind: string) => `/apis/admissionregistration.k8s.io/v1/
 const paths = { mutating: '/mutate', validating: '/validate' }
 
 /** Starts its pods, each on another node and on workers first. Needs `loadProbe`. */
-export async function deployWebhook(target: Target, replicas = 2): Promise<void> {
+export async function deployWebhook(target: Target, replicas = 2, change = (same) => same): Promise<void> {
   await createNamespace(target, webhookName)
   await ensure(target, `${core}/secrets`, { metadata, type: 'kubernetes.io/tls', stringData: certificate() })
   await ensure(target, `${core}/services`, {
@@ -29,7 +29,11 @@ export async function deployWebhook(target: Target, replicas = 2): Promise<void>
   await createBudget(target, webhookName)
   await ensure(target, `/apis/apps/v1/namespaces/${webhookName}/deployments`, {
     metadata,
-    spec: { replicas, selector: { matchLabels: labels }, template: { metadata: { labels }, spec: podSpec } },
+    spec: {
+      replicas,
+      selector: { matchLabels: labels },
+      template: { metadata: { labels }, spec: change(podSpec) },
+    },
   })
   await untilReady(target, webhookName, replicas)
 }

@@ -16,6 +16,14 @@ const limits = { startMs: 20_000, connectMs: 20_000, deleteMs: 20_000 }
 const networking = { kind: 'vxlan', clusterDomain: 'cluster.local' } as const
 const run = (api: KubeApi, options: Partial<SmokeTestOptions> = {}) =>
   runSmokeTest(api, { networking, choose: (nodes) => [...nodes], limits, ...options })
+const testPodsOn = async (api: KubeApi, names: string[], own = limits) =>
+  [
+    ...(await testNodes(api, {
+      networking,
+      choose: (nodes) => nodes.filter(({ name }) => names.includes(name)),
+      limits: own,
+    })),
+  ].map(([node, { tests, hadPod }]) => ({ node, ...tests.pods, hadPod }))
 const notPassed = ({ findings }: PodStepsResult) =>
   Object.fromEntries(
     Object.entries(findings).flatMap(([step, { result, reason }]) =>
@@ -74,10 +82,10 @@ test('a node without a sandbox is named with its event, and the others are still
   }
 
   const result = await run(api, { limits: { ...limits, startMs: shortMs } })
-  const byNode = await testNodes(api, ['a', 'b'], { limits: { ...limits, startMs: shortMs } })
+  const byNode = await testPodsOn(api, ['a', 'b'], { ...limits, startMs: shortMs })
 
   expect(notPassed(result)).toEqual({ pods: saying(/^failed: on b: .*FailedCreatePodSandBox/) })
-  expect([...byNode].map(([node, { result: own }]) => `${node} ${own}`)).toEqual(['a passed', 'b failed'])
+  expect(byNode.map(({ node, result: own }) => `${node} ${own}`)).toEqual(['a passed', 'b failed'])
   expect([...world.objects.keys()]).toEqual([])
 })
 
@@ -198,9 +206,7 @@ test('a webhook that is down is a failure, but not of the node', async () => {
   world.refuse = (request) =>
     /^POST .*pods$/.test(request) ? [500, 'failed calling webhook "policy.example.com": timeout'] : undefined
 
-  expect([...(await testNodes(api, ['a'], { limits })).values()]).toMatchObject([
-    { result: 'failed', hadPod: false },
-  ])
+  expect(await testPodsOn(api, ['a'])).toMatchObject([{ result: 'failed', hadPod: false }])
 })
 
 test.each(['namespaces', 'pods', 'services', 'secrets'])(
@@ -252,7 +258,7 @@ test('namespaces that hold something are never forced, and do not pile up', asyn
     world.nowMs += 300_000
   }
 
-  expect((await testNodes(api, ['a'], { limits })).get('a').result).toBe('warning')
+  expect(await testPodsOn(api, ['a'])).toMatchObject([{ result: 'warning' }])
   expect(world.namespaces()).toHaveLength(4)
 })
 

@@ -78,9 +78,18 @@ export async function standInApi() {
       .map(([step, error]) => (error === undefined ? `${step} passed\n` : `${step} failed ${error}\n`))
       .join('')
 
+  function patchNode(node, { metadata, spec }, manager) {
+    const managedFields = [{ manager, fieldsV1: { 'f:spec': { 'f:unschedulable': {} } } }]
+    Object.assign(node.metadata, { annotations: metadata.annotations, managedFields })
+    return Object.assign(node, { spec: { ...node.spec, ...spec } })
+  }
+
   function answer(method: string, { pathname: path, searchParams }: URL, body) {
     if (method === 'POST') return create(path, body, searchParams.has('dryRun'))
     if (method === 'DELETE') return remove(path)
+    const node = world.nodes.find(({ metadata }) => path === `/api/v1/nodes/${metadata.name}`)
+    if (node) return method === 'PATCH' ? patchNode(node, body, searchParams.get('fieldManager')) : node
+    if (method === 'PATCH' && searchParams.has('force')) return objects.set(path, body) && body
     if (method === 'PATCH') return Object.assign(objects.get(path).metadata, body.metadata)
     if (method === 'PUT')
       return body.spec.finalizers.length === 0 && objects.delete(path.replace('/finalize', ''))
@@ -115,5 +124,5 @@ export async function standInApi() {
     api.close()
     server.close()
   })
-  return { api, world }
+  return { api, world, caPem: authority.certPem }
 }

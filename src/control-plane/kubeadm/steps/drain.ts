@@ -12,7 +12,8 @@ export async function drain(context: StepContext, node: string): Promise<void> {
   await drainNode(await context.api(), node, { ...context.drain, progress: context.progress })
 }
 
-/** Removes only the cordons that Holdfast set. */
+/** Removes only the cordons that Holdfast set, and only from nodes that pass their tests. */
 export async function uncordonHosts(context: StepContext, names: readonly string[]): Promise<void> {
-  for (const name of names) await uncordon(await context.api(), name)
+  for (const name of names)
+    if ((await context.drain.admits?.(name)) ?? true) await uncordon(await context.api(), name)
 }

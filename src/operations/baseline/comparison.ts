@@ -1,0 +1,225 @@
+import { HoldfastError, messageOf, succeeds } from '../../base/errors.ts'
+import { asStep, type Progress } from '../../base/events.ts'
+import { mapLimit } from '../../base/pool.ts'
+import { afterBeginning, afterPassing, type Effect, isSuspect } from '../../core/baseline/baseline.ts'
+import { type NodeFailure, type NodeResult, ownFailures } from '../../core/baseline/compare.ts'
+import { isWayBack } from '../../core/baseline/effects.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import type { Node } from '../../kube/api/objects.ts'
+import { cordon, uncordon } from '../../kube/drain/cordon.ts'
+import { nodePath } from '../../kube/kubeadm/nodes.ts'
+import { deleteBaseline, writeBaseline } from '../../kube/workloads/stored-baseline.ts'
+import { andList, truncated } from '../../spec/nearest.ts'
+import { pause } from '../operation.ts'
+import type { GuardContext } from './context.ts'
+import type { NodeTester, TestRequest } from './nodes.ts'
+import type { Recorded } from './record.ts'
+import { maxNamed, regressionError } from './regression.ts'
+import { describeLag, explain, type Lagging, openComparer } from './workloads.ts'
+
+const pollMs = 500
+const noWait = { deadline: 0, progress: (): void => {} }
+
+/** Compares a cluster with one baseline, for as long as a command runs. See `Guard` for the other methods. */
+export interface Comparison extends Pick<Recorded, 'baseline' | 'unfinished'> {
+  /** Notes that these steps begin, and stores the baseline. */
+  begin(effect: Effect, pending: readonly string[]): Promise<void>
+  /** @throws HoldfastError `regression`, `cluster-incomplete` */
+  compare(next: Effect | 'end'): Promise<void>
+  admits(node: string): Promise<boolean>
+  test(nodes: readonly string[]): Promise<ReadonlyMap<string, NodeResult>>
+  abandon(): Promise<void>
+  finish(): Promise<void>
+}
+
+export function openComparison(context: GuardContext, tester: NodeTester, recorded: Recorded): Comparison {
+  const { operation, withApi, warnOnce, timeoutMs } = context
+  const { baseline, unfinished } = recorded
+  // What an earlier run broke may look unchanged to this one.
+  const comparer = openComparer(unfinished ? new Map() : recorded.observed)
+  const untested = new Set(baseline.suspects)
+  let running: Effect | undefined
+  /** Whether a node test has passed since the network may last have changed. */
+  let isTested = !unfinished
+  let updatedPods = 0
+  /** What `admits` has already waited for in vain. */
+  let lasting: NodeFailure[] = []
+
+  const store = (): Promise<void> =>
+    withApi((api) => writeBaseline(api, baseline)).catch((error: unknown) =>
+      warnOnce(`The baseline was not stored, so a rerun would take a new one: ${messageOf(error)}`, 'store'),
+    )
+
+  const pollOnce = (): Promise<Lagging[]> =>
+    withApi((api) => comparer.poll(api, baseline, new Set(), false)).catch(() => [])
+
+  /** @returns the nodes that are cordoned now */
+  async function hold(names: readonly string[]): Promise<string[]> {
+    // Cordoning a cluster's only node would protect nothing.
+    if (Object.keys(baseline.nodes).every((name) => names.includes(name))) return []
+    const cordonNode = async (api: KubeApi, name: string): Promise<void> =>
+      cordon(api, await api.get<Node>(nodePath(name)))
+    const held: string[] = []
+    for (const name of new Set(names))
+      if (await succeeds(withApi((api) => cordonNode(api, name)))) held.push(name)
+    baseline.suspects = [...new Set([...baseline.suspects, ...held])]
+    if (held.length > 0) await store()
+    return held
+  }
+
+  /** A fault of the whole cluster must not cordon every node, so only the last ones to change count. */
+  const holdSuspects = (others: readonly string[] = []): Promise<string[]> =>
+    hold([...tester.faulty(), ...others].filter((node) => isSuspect(baseline, node)))
+
+  async function stop(isDone: boolean, failures: NodeFailure[], lagging: Lagging[]): Promise<never> {
+    const named = lagging.slice(0, maxNamed)
+    const workloads = await withApi((api) => mapLimit(named, 1, (one) => explain(api, one))).catch(() =>
+      named.map((one) => ({ key: one.key, text: describeLag(one), nodes: [] })),
+    )
+    throw regressionError({
+      cluster: context.cluster().name,
+      step: baseline.lastStep,
+      isDone,
+      failures,
+      workloads,
+      others: lagging.length - named.length,
+      cordoned: await holdSuspects(workloads.flatMap(({ nodes }) => nodes)),
+    })
+  }
+
+  const dueTests = (): TestRequest => ({
+    names: [...untested].filter((name) => !tester.proven.has(name)),
+    withNew: true,
+    withSample: !isTested,
+  })
+
+  /** Tests the nodes that have changed or joined, and uncordons those that pass. */
+  async function testNodes(isLast: boolean, progress: Progress): Promise<void> {
+    const wait = { deadline: performance.now() + timeoutMs, progress }
+    const failures = lasting.length > 0 ? lasting : await tester.until(baseline, dueTests(), wait)
+    if (failures.length > 0) {
+      const short = (await pollOnce()).filter(({ verdict }) => verdict.state === 'short')
+      return stop(isLast, failures, short)
+    }
+    isTested = true
+    untested.clear()
+    for (const name of baseline.suspects) await withApi((api) => uncordon(api, name))
+  }
+
+  /** Waits until the workloads have recovered. A rollout of Holdfast's own gets more time as long as it advances. */
+  async function awaitWorkloads(isLast: boolean, progress: Progress): Promise<void> {
+    const recovered = new Set<string>()
+    let deadline = performance.now() + timeoutMs
+    for (;;) {
+      const beganMs = performance.now()
+      const found = await withApi((api) => comparer.poll(api, baseline, recovered, isLast)).catch(messageOf)
+      if (comparer.updatedPods() > updatedPods) {
+        updatedPods = comparer.updatedPods()
+        isTested = false
+        deadline = performance.now() + timeoutMs
+      }
+      const [first] = typeof found === 'string' ? [found] : found.map(describeLag)
+      if (first === undefined) return
+      if (beganMs >= deadline) {
+        if (typeof found !== 'string') return stop(isLast, [], found)
+        throw new HoldfastError(
+          'cluster-incomplete',
+          `Cannot tell whether the applications still work: ${found}`,
+          {
+            remedy: 'Once the API responds, rerun the command.',
+          },
+        )
+      }
+      progress(first)
+      // A large cluster's apiserver gets a longer break.
+      await pause(operation, Math.max(pollMs, performance.now() - beganMs))
+    }
+  }
+
+  /** Whether an earlier run has broken something that these steps may put right. It does not wait for a recovery. */
+  async function mayRevert(next: Effect): Promise<boolean> {
+    // A way back that has failed on one node is no better for the next.
+    if (!unfinished || !isWayBack(next, unfinished) || lasting.length > 0) return false
+    if ((await pollOnce()).length > 0 || tester.faulty().length > 0) return true
+    return (await tester.until(baseline, dueTests(), noWait)).length > 0
+  }
+
+  async function compare(next: Effect | 'end'): Promise<void> {
+    const isLast = next === 'end'
+    if ((!running && !unfinished) || (!isLast && (await mayRevert(next)))) return
+    const testsNodes = isLast || next.takes.length > 0 || lasting.length > 0
+    // Most steps break nothing, and need no line of output. If the API is down, the next step may bring it back.
+    if (!testsNodes && (await pollOnce()).length === 0) return
+    await asStep(operation.report, 'compare', 'Check that applications still work', async (progress) => {
+      // The workloads' status may be stale until a test pod has shown that the controllers run.
+      if (testsNodes) await testNodes(isLast, progress)
+      await awaitWorkloads(isLast, progress)
+      // A new kube-proxy or pod network has only now reached every node.
+      if (isLast && !isTested) await testNodes(isLast, progress)
+    })
+    if (testsNodes) Object.assign(baseline, afterPassing(baseline, [...tester.proven]))
+  }
+
+  return {
+    baseline,
+    unfinished,
+    compare,
+    async begin(effect, pending) {
+      running = effect
+      lasting = []
+      isTested &&= effect.onlyAddsMachines
+      tester.forget([...effect.takes, ...effect.changes])
+      for (const node of effect.takes) untested.delete(node)
+      for (const node of effect.changes) untested.add(node)
+      Object.assign(baseline, afterBeginning(baseline, effect), { pending })
+      await store()
+    },
+
+    async admits(node) {
+      // A step that only uncordons may come before a repair, so it does not wait.
+      const isOwnStep = running?.takes.includes(node) === true
+      const failures = await asStep(operation.report, `test ${node}`, `Test pods on ${node}`, (progress) =>
+        tester.until(
+          baseline,
+          { names: [node] },
+          {
+            deadline: performance.now() + (isOwnStep ? timeoutMs : 0),
+            progress,
+            obstacles: ({ failures, results }) => ownFailures(node, failures, results),
+          },
+        ),
+      )
+      isTested ||= tester.proven.has(node)
+      untested.add(node)
+      if (failures.length === 0) return true
+      if (isOwnStep) lasting.push(...failures)
+      await hold([node])
+      return false
+    },
+
+    async test(names) {
+      const { results } = await tester.once(baseline, { names })
+      isTested ||= names.some((name) => tester.proven.has(name))
+      return results
+    },
+
+    async abandon() {
+      // A wait for the cluster may have timed out before it came to test a new machine.
+      if (tester.faulty().length === 0) await tester.until(baseline, { names: [], withNew: true }, noWait)
+      await holdSuspects()
+    },
+
+    async finish() {
+      await compare('end')
+      for (const [how, found] of Map.groupBy(comparer.foreign, ([, how]) => how)) {
+        const keys = found.map(([key]) => key)
+        warnOnce(
+          `Not compared, because something else ${how} it meanwhile: ${andList(truncated(keys, maxNamed))}`,
+        )
+      }
+      await withApi(deleteBaseline).catch((error: unknown) =>
+        warnOnce(`The baseline was not deleted, so the next change is compared with it: ${messageOf(error)}`),
+      )
+    },
+  }
+}

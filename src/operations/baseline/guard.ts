@@ -1,0 +1,99 @@
+import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
+import { asStep } from '../../base/events.ts'
+import { retry } from '../../base/until.ts'
+import type { Effect } from '../../core/baseline/baseline.ts'
+import type { NodeResult } from '../../core/baseline/compare.ts'
+import { isRepair } from '../../core/baseline/effects.ts'
+import { readBaseline } from '../../kube/workloads/stored-baseline.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
+import { type Comparison, openComparison } from './comparison.ts'
+import { type Change, contextOf } from './context.ts'
+import { openNodeTester } from './nodes.ts'
+import { recordBaseline } from './record.ts'
+
+/** Stops a change that breaks something that worked before it. docs/reference/comparison.md has the rules. */
+export interface Guard {
+  /**
+   * Call it before each batch of disruptive steps. It records a baseline before the first, and compares before the others.
+   * @throws HoldfastError `regression`, `cluster-incomplete`
+   */
+  before(effect: Effect): Promise<void>
+  /** Tests a node before it is uncordoned. If it fails, it stays cordoned, and the next comparison says why. */
+  admits(node: string): Promise<boolean>
+  /** Tests these nodes and a peer once, for a caller that judges them itself. Nodes that are not Ready may be missing. */
+  test(nodes: readonly string[]): Promise<ReadonlyMap<string, NodeResult>>
+  /** Call it when the cluster has not become ready. It cordons the changed nodes that fail their tests. */
+  abandon(): Promise<void>
+  /**
+   * Compares for the last time, and deletes the baseline. That also ends the unfinished change of an earlier run.
+   * @throws HoldfastError `regression`, `cluster-incomplete`
+   */
+  finish(): Promise<void>
+}
+
+/** How long the first step waits for an API that does not respond. The change may be what repairs it. */
+const recordWithinMs = 10_000
+
+const isUnreadable = (error: unknown): error is HoldfastError =>
+  hasCode(error, 'format-too-new', 'record-broken')
+
+export function openGuard(operation: Operation, change: Change): Guard {
+  const context = contextOf(operation, change)
+  const { broken, withApi, warnOnce } = context
+  const tester = openNodeTester(context)
+  const pending = new Set(change.steps)
+  let comparison: Comparison | undefined
+  let hasBegun = false
+  const repairs = (effect: Effect): boolean =>
+    change.isRepair || isRepair(effect, [...broken, ...(comparison?.unfinished?.suspects ?? [])])
+
+  async function open(timeoutMs: number): Promise<Comparison | undefined> {
+    if (comparison) return comparison
+    try {
+      const record = () => withApi((api) => recordBaseline(context, api))
+      comparison = openComparison(
+        context,
+        tester,
+        await retry(record, { timeoutMs, everyMs: 1_000 }, isUnreadable),
+      )
+    } catch (error) {
+      if (isUnreadable(error))
+        throw new HoldfastError('record-broken', error.message, {
+          remedy: 'To replace it, add --reset-baseline.',
+        })
+      warnOnce(`Applications are not compared while the API cannot be read: ${messageOf(error)}`, 'record')
+    }
+    return comparison
+  }
+
+  /** Takes no baseline, unless an earlier run has left one. */
+  const resume = async (): Promise<Comparison | undefined> =>
+    comparison ?? ((await withApi(readBaseline).catch(isUnreadable)) ? open(0) : undefined)
+
+  async function record(effect: Effect): Promise<void> {
+    const opened = await open(hasBegun || repairs(effect) ? 0 : recordWithinMs)
+    // A repair does not wait for test pods.
+    if (!opened || repairs(effect)) return
+    const { baseline } = opened
+    if (Object.keys(baseline.passed).length === 0) baseline.passed = await tester.record()
+  }
+
+  return {
+    async before(effect) {
+      await (hasBegun
+        ? record(effect)
+        : asStep(operation.report, 'baseline', 'Record what works', () => record(effect)))
+      hasBegun = true
+      throwIfStopped(operation)
+      if (!repairs(effect)) await comparison?.compare(effect)
+      for (const step of effect.steps) pending.delete(step)
+      await comparison?.begin(effect, [...pending])
+    },
+    admits: async (node) => (await (await resume())?.admits(node)) ?? true,
+    test: async (names) =>
+      (await resume())?.test(names) ??
+      (await tester.once({ nodes: {}, passed: {}, changed: [] }, { names })).results,
+    abandon: async () => comparison?.abandon(),
+    finish: async () => (await resume())?.finish(),
+  }
+}

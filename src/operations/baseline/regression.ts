@@ -1,0 +1,66 @@
+import { HoldfastError } from '../../base/errors.ts'
+import type { LastStep, NodeTest } from '../../core/baseline/baseline.ts'
+import type { NodeFailure } from '../../core/baseline/compare.ts'
+import { andList, firstOf } from '../../spec/nearest.ts'
+import type { Explained } from './workloads.ts'
+
+export const maxNamed = 5
+
+const symptoms: Record<NodeTest, string> = {
+  pods: 'do not start',
+  dns: 'do not resolve names',
+  service: 'do not reach Services',
+  network: 'do not reach other nodes',
+}
+
+export const describeFailure = ({ node, test, reason }: NodeFailure): string =>
+  `Pods on ${node} ${symptoms[test]}: ${reason}`
+
+interface Regression {
+  cluster: string
+  step: LastStep | undefined
+  /** No step is left. */
+  isDone: boolean
+  failures: readonly NodeFailure[]
+  workloads: readonly Explained[]
+  /** How many more have regressed. */
+  others: number
+  cordoned: readonly string[]
+}
+
+function wayBack(cluster: string, { action, takes }: LastStep): string {
+  const revert = `revert the spec with \`holdfast edit cluster ${cluster}\``
+  if (action === 'reboot-host')
+    return `To go back, undo the patch with \`holdfast host reboot ${takes.join(' ')} --cluster ${cluster} --if-needed --patch COMMAND --yes\`.`
+  if (action.startsWith('upgrade-') && action !== 'upgrade-chart')
+    return `To go back to the previous patch release, run \`holdfast upgrade cluster ${cluster} --kubernetes-version VERSION --yes\`.`
+  if (action === 'replace-machine')
+    return `To go back, ${revert}, and run \`holdfast rolling-update cluster ${cluster} --yes\`.`
+  if (/^(name-endpoint|use-endpoint|add-members|.*-masters?)$/.test(action))
+    return `To go back, run \`holdfast host convert ${cluster} --undo --yes\`.`
+  if (action === 'rotate') return 'Pods that have cached the old key or CA need a restart.'
+  return `To go back, ${revert}, and run \`holdfast update cluster ${cluster} --yes\`.`
+}
+
+/** Names the step, what it broke and why, and what to do. Pure. */
+export function regressionError(found: Regression): HoldfastError {
+  const { cluster, step, isDone, failures, workloads, others, cordoned } = found
+  const after = step ? ` after the step "${step.title}"` : ''
+  const lines = [
+    `${isDone ? 'The change is complete, but' : 'The change has stopped, because'} something that worked before fails${after}:`,
+    ...firstOf(failures.map(describeFailure), maxNamed),
+    ...workloads.map(({ text }) => text),
+    ...(others > 0 ? [`and ${others} more`] : []),
+  ]
+  const [first] = workloads
+  const override = first && failures.length === 0 ? `--accept-outage ${first.key}` : '--reset-baseline'
+  const remedy = [
+    cordoned.length > 0 && `${andList(cordoned)} ${cordoned.length === 1 ? 'stays' : 'stay'} cordoned.`,
+    // Neither of these commands has anything left to resume.
+    isDone && ['rotate', 'remove-host'].includes(step?.action ?? '')
+      ? `Fix the cause before the next change, or add ${override} to that.`
+      : `Fix the cause and rerun the command, or add ${override} to accept it.`,
+    step && wayBack(cluster, step),
+  ]
+  return new HoldfastError('regression', lines.join('\n  '), { remedy: remedy.filter(Boolean).join(' ') })
+}

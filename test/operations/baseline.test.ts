@@ -1,0 +1,315 @@
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { cordon, uncordon } from '../../src/kube/drain/cordon.ts'
+import { longTimeouts, shortTimeouts } from '../../src/kube/smoke-test/smoke-test.ts'
+import { guardSteps } from '../../src/operations/baseline/for-plan.ts'
+import { runSteps } from '../../src/operations/run-steps.ts'
+import { podWith, readyNode, standInApi } from '../kube/smoke-test/stand-in-api.ts'
+import { declare, testOperation } from './support.ts'
+
+const timeouts = [shortTimeouts, longTimeouts]
+const usual = structuredClone(timeouts)
+// The stand-in answers at once, so its first answer is final.
+beforeEach(() => {
+  for (const one of timeouts) Object.assign(one, { startMs: 200, connectMs: 200 })
+})
+afterEach(() => {
+  for (const [at, one] of timeouts.entries()) Object.assign(one, usual[at])
+})
+
+const baselinePath = '/api/v1/namespaces/kube-system/configmaps/holdfast-baseline'
+
+/** Three nodes, and a Deployment with a pod on each of the first two. */
+async function shop() {
+  const { api, world, caPem } = await standInApi()
+  const { operation, events, remove } = testOperation()
+  onTestFinished(remove)
+  const cluster = {
+    name: 'try',
+    declaration: declare(),
+    controlPlane: async () => ({ administrator: async () => ({ server: api.server, caPem }) }),
+  }
+  let version = 0
+  function deploy({ name = 'web', ready = ['a', 'b'], failing = [], revision = '1', annotations = {} } = {}) {
+    const replicas = ready.length + failing.length
+    world.objects.set(`/apis/apps/v1/deployments/${name}`, {
+      metadata: {
+        namespace: 'shop',
+        name,
+        uid: name,
+        resourceVersion: String(++version),
+        annotations: { 'deployment.kubernetes.io/revision': revision, ...annotations },
+      },
+      spec: { replicas, selector: { matchLabels: { app: name } } },
+      status: { replicas, updatedReplicas: replicas, readyReplicas: ready.length },
+    })
+    for (const [at, nodeName] of [...ready, ...failing].entries()) {
+      const isReady = at < ready.length
+      const state = isReady ? { running: {} } : { terminated: { exitCode: 7, reason: 'Error' } }
+      world.objects.set(`/api/v1/namespaces/shop/pods/${name}-${at}`, {
+        metadata: { name: `${name}-${at}`, labels: { app: name } },
+        spec: { nodeName, containers: [] },
+        status: {
+          conditions: [{ type: 'Ready', status: isReady ? 'True' : 'False' }],
+          containerStatuses: [{ name: 'app', ready: isReady, state }],
+        },
+      })
+    }
+  }
+  deploy()
+
+  /** Drains, patches and uncordons each node. @returns the nodes that were patched, and the error */
+  async function reboot(nodes: string[], patch = (_node: string) => {}, { comparison = {}, ...change } = {}) {
+    const steps = nodes.map((node) => ({ action: 'reboot-host', where: `node ${node}`, nodes: [node] }))
+    const own = { ...operation, comparison }
+    const { guard, drain } = guardSteps(own, cluster, steps, { drain: {}, timeoutMs: 0, ...change })
+    const patched = []
+    const act = async ({ nodes: [node] }) => {
+      await cordon(api, await api.get(`/api/v1/nodes/${node}`))
+      patched.push(node)
+      patch(node)
+      if ((await drain.admits?.(node)) ?? true) await uncordon(api, node)
+    }
+    const error = await runSteps(own, steps, act, { guard }).catch((thrown) => thrown)
+    return { patched, error }
+  }
+  return {
+    world,
+    deploy,
+    reboot,
+    cordoned: () => world.nodes.flatMap(({ metadata, spec }) => (spec.unschedulable ? metadata.name : [])),
+    warnings: () => events.flatMap(({ type, message }) => (type === 'warning' ? message : [])),
+  }
+}
+
+test('a harmless change tests each node while it is cordoned, and leaves nothing behind', async () => {
+  const { world, reboot, cordoned, warnings } = await shop()
+  const tested = []
+  world.admit = ({ spec }) => cordoned().includes(spec.nodeName) && tested.push(spec.nodeName)
+
+  expect(await reboot(['a', 'b'])).toEqual({ patched: ['a', 'b'], error: undefined })
+
+  expect([...new Set(tested)]).toEqual(['a', 'b'])
+  expect([cordoned(), warnings(), world.namespaces()]).toEqual([[], [], []])
+  expect(world.objects.has(baselinePath)).toBe(false)
+})
+
+test.each([
+  ['dns', 'do not resolve names'],
+  ['service', 'do not reach Services'],
+  ['network', 'do not reach other nodes'],
+])('a patch that breaks %s stops at the first node, which stays cordoned', async (broken, symptom) => {
+  const { world, reboot, cordoned } = await shop()
+
+  const { patched, error } = await reboot(['a', 'b'], (node) => {
+    world.errorOf = (step, where) => (step === broken && where === node ? 'timed out' : undefined)
+  })
+
+  expect([patched, cordoned()]).toEqual([['a'], ['a']])
+  expect(error).toMatchObject({ code: 'regression', exitCode: 3 })
+  expect(error.message).toMatch(new RegExp(`"Reboot node a"[^]*Pods on a ${symptom}.*timed out`))
+  expect(error.remedy).toContain('host reboot a')
+})
+
+test('a rerun does not take the damage for normal, and uncordons the node once it is fixed', async () => {
+  const { world, reboot, cordoned } = await shop()
+  await reboot(['a', 'b'], () => {
+    world.statusOf = ({ spec }) => (spec.nodeName === 'a' ? podWith({ waiting: {} }) : undefined)
+  })
+
+  const again = await reboot(['b'])
+  world.statusOf = () => undefined
+  const fixed = await reboot(['b'])
+
+  expect(again).toMatchObject({
+    patched: [],
+    error: { message: expect.stringContaining('on a do not start') },
+  })
+  expect(fixed).toEqual({ patched: ['b'], error: undefined })
+  expect(cordoned()).toEqual([])
+})
+
+test('an application that fails only on the changed node is named with its cause', async () => {
+  const { deploy, reboot, cordoned } = await shop()
+
+  const { patched, error } = await reboot(['a', 'b'], () => deploy({ ready: ['b'], failing: ['a'] }))
+
+  expect([patched, cordoned()]).toEqual([['a'], ['a']])
+  expect(error.message).toMatch(/shop\/Deployment\/web has 1 of 2 replicas ready: pod web-1 on a: .*code 7/)
+  expect(error.remedy).toContain('--accept-outage shop/Deployment/web')
+})
+
+test('the way back runs despite the regression, and ends the change', async () => {
+  const { world, deploy, reboot, cordoned } = await shop()
+  await reboot(['a', 'b'], () => deploy({ ready: ['b'], failing: ['a'] }))
+
+  expect(await reboot(['a'], () => deploy())).toEqual({ patched: ['a'], error: undefined })
+
+  expect([cordoned(), world.objects.has(baselinePath)]).toEqual([[], false])
+})
+
+test('the way back may take every node that the change has taken, but only while something is broken', async () => {
+  const { deploy, reboot } = await shop()
+  const breakOn = (last: string) => (node: string) =>
+    node === last && deploy({ ready: ['a'], failing: ['c'] })
+  await reboot(['a', 'b', 'c'], breakOn('c'))
+
+  const back = await reboot(['a', 'b', 'c'])
+  deploy()
+  const onward = await reboot(['a', 'b'], breakOn('a'))
+
+  expect([back.patched, onward.patched]).toEqual([['a', 'b', 'c'], ['a']])
+})
+
+test('a regression in the last step fails the command, and the next one too', async () => {
+  const { deploy, reboot } = await shop()
+
+  const first = await reboot(['a'], () => deploy({ ready: ['b'], failing: ['a'] }))
+  const withoutSteps = await reboot([])
+
+  expect([first.error?.code, withoutSteps.error?.code]).toEqual(['regression', 'regression'])
+})
+
+test.each([[{ acceptedOutages: ['shop/deployment/web'] }], [{ resetsBaseline: true }]])(
+  'the user can go on with %j',
+  async (comparison) => {
+    const { deploy, reboot } = await shop()
+    await reboot(['a', 'b'], () => deploy({ ready: ['b'], failing: ['a'] }))
+
+    expect(await reboot(['b'], undefined, { comparison })).toEqual({ patched: ['b'], error: undefined })
+  },
+)
+
+test('a repair runs to its end, and then reports', async () => {
+  const { deploy, reboot } = await shop()
+
+  const { patched, error } = await reboot(['b', 'c'], () => deploy({ ready: [], failing: ['a', 'a'] }), {
+    broken: ['b', 'c'],
+  })
+
+  expect(patched).toEqual(['b', 'c'])
+  expect(error.message).toContain('The change is complete, but')
+})
+
+test('what was broken before, or accepts an outage, stops nothing', async () => {
+  const { world, deploy, reboot } = await shop()
+  const annotations = { 'holdfast.dev/accept-outage': 'any' }
+  deploy({ name: 'broken', ready: [], failing: ['a'] })
+  deploy({ name: 'scratch', annotations })
+  world.errorOf = (step, node) => (step === 'dns' && node === 'a' ? 'refused' : undefined)
+
+  const done = await reboot(['a', 'b'], () =>
+    deploy({ name: 'scratch', annotations, ready: [], failing: ['a', 'b'] }),
+  )
+
+  expect(done).toEqual({ patched: ['a', 'b'], error: undefined })
+})
+
+test("someone else's failed deployment or deletion is named, and stops nothing", async () => {
+  const { world, deploy, reboot, warnings } = await shop()
+  deploy({ name: 'old' })
+
+  const done = await reboot(['a', 'b'], () => {
+    deploy({ revision: '2', ready: [], failing: ['a', 'b'] })
+    world.objects.delete('/apis/apps/v1/deployments/old')
+  })
+
+  expect(done.error).toBeUndefined()
+  expect(warnings()).toEqual([
+    expect.stringMatching(/redeployed.*shop\/Deployment\/web/),
+    expect.stringMatching(/deleted.*shop\/Deployment\/old/),
+  ])
+})
+
+test("once someone else's deployment has succeeded, it is compared again", async () => {
+  const { deploy, reboot } = await shop()
+
+  const { error } = await reboot(['a', 'b'], (node) =>
+    deploy({ revision: '2', ...(node === 'b' && { ready: ['a'], failing: ['b'] }) }),
+  )
+
+  expect(error?.code).toBe('regression')
+})
+
+test('a webhook whose only pod waits for the cordoned node does not keep it cordoned', async () => {
+  const { world, reboot, cordoned } = await shop()
+  world.refuse = (request) =>
+    /^POST .*pods$/.test(request) && cordoned().length > 0
+      ? [500, 'failed calling webhook "w": refused']
+      : undefined
+
+  expect(await reboot(['a', 'b'])).toEqual({ patched: ['a', 'b'], error: undefined })
+})
+
+test('a webhook that stays unreachable stops the change', async () => {
+  const { world, reboot } = await shop()
+
+  const { patched, error } = await reboot(['a', 'b'], () => {
+    world.refuse = (request) =>
+      /^POST .*pods$/.test(request) ? [500, 'failed calling webhook "w": refused'] : undefined
+  })
+
+  expect(patched).toEqual(['a'])
+  expect(error.message).toContain('webhook "w"')
+})
+
+test('a fault of the whole cluster cordons only the node that changed last', async () => {
+  const { world, reboot, cordoned } = await shop()
+
+  await reboot(['a', 'b', 'c'], (node) => {
+    if (node === 'b') world.errorOf = (step) => (step === 'service' ? 'refused' : undefined)
+  })
+
+  expect(cordoned()).toEqual(['b'])
+})
+
+test('a node that joins during the change is tested, and cordoned if it fails', async () => {
+  const { world, reboot, cordoned } = await shop()
+
+  const { error } = await reboot(['a'], () => {
+    world.nodes.push(readyNode('new'))
+    world.errorOf = (step, node) => (step === 'dns' && node === 'new' ? 'refused' : undefined)
+  })
+
+  expect(error.message).toContain('Pods on new do not resolve names')
+  expect(cordoned()).toEqual(['new'])
+})
+
+test('a policy that forbids test pods is named, and workloads are still compared', async () => {
+  const { world, deploy, reboot, warnings } = await shop()
+  world.refuse = (request) =>
+    /^POST .*pods$/.test(request) ? [403, 'exceeded quota: none, requested: 1'] : undefined
+
+  const { error } = await reboot(['a', 'b'], () => deploy({ ready: ['b'], failing: ['a'] }))
+
+  expect(warnings()).toEqual([expect.stringContaining('exceeded quota: none')])
+  expect(error?.code).toBe('regression')
+})
+
+test('workloads that cannot be listed at the end are not taken for deleted', async () => {
+  const { world, reboot } = await shop()
+
+  const { error } = await reboot(['a'], () => {
+    world.refuse = (request) => (request.endsWith('/deployments') ? [500, 'etcd is slow'] : undefined)
+  })
+
+  expect(error).toMatchObject({
+    code: 'cluster-incomplete',
+    message: expect.stringContaining('etcd is slow'),
+  })
+})
+
+test('a corrupt baseline stops a change before its first step, until it is reset', async () => {
+  const { world, reboot } = await shop()
+  world.objects.set(baselinePath, { metadata: {}, binaryData: { 'baseline.json.gz': 'AAAA' } })
+
+  expect(await reboot(['a'])).toMatchObject({ patched: [], error: { code: 'record-broken' } })
+  expect((await reboot(['a'], undefined, { comparison: { resetsBaseline: true } })).error).toBeUndefined()
+})
+
+test('--cloudonly compares nothing, and says so', async () => {
+  const { world, reboot, warnings } = await shop()
+
+  await reboot(['a'], undefined, { drain: { cloudOnly: true } })
+
+  expect([world.created, warnings()]).toEqual([[], [expect.stringContaining('--cloudonly')]])
+})
