@@ -41,6 +41,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
   let running: Effect | undefined
   /** Whether a node test has passed since the network may last have changed. */
   let isTested = !unfinished
+  let hasPassed = false
   let updatedPods = 0
   /** What `admits` has already waited for in vain. */
   let lasting: NodeFailure[] = []
@@ -139,7 +140,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
   /** Whether an earlier run has broken something that these steps may put right. It does not wait for a recovery. */
   async function mayRevert(next: Effect): Promise<boolean> {
     // A way back that has failed on one node is no better for the next.
-    if (!unfinished || !isWayBack(next, unfinished) || lasting.length > 0) return false
+    if (!unfinished || hasPassed || !isWayBack(next, unfinished) || lasting.length > 0) return false
     if ((await pollOnce()).length > 0 || tester.faulty().length > 0) return true
     return (await tester.until(baseline, dueTests(), noWait)).length > 0
   }
@@ -157,7 +158,9 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
       // A new kube-proxy or pod network has only now reached every node.
       if (isLast && !isTested) await testNodes(isLast, progress)
     })
-    if (testsNodes) Object.assign(baseline, afterPassing(baseline, [...tester.proven]))
+    if (!testsNodes) return
+    hasPassed = true
+    Object.assign(baseline, afterPassing(baseline, [...tester.proven]))
   }
 
   return {
