@@ -9,6 +9,7 @@ import { answers } from './answers.ts'
 import { backupSize } from './backup-size.ts'
 import { bringUp } from './bring-up.ts'
 import { changes, components } from './changes.ts'
+import { comparison } from './comparison.ts'
 import { conversion } from './conversion.ts'
 import { resultDocuments } from './documents.ts'
 import { failover } from './failover.ts'
@@ -71,6 +72,7 @@ const measurements: readonly Measurement[] = [
   diagnosis,
   salvageMemory,
   inspectLarge,
+  comparison,
   recycleBin,
   fleet,
   fleetLoop,

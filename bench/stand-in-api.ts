@@ -58,7 +58,12 @@ function podSpec(index: number): object {
 
 const deployment = (index: number): object => ({
   metadata: metadataOf(index),
-  spec: { selector: { matchLabels: metadataOf(index).labels }, template: { spec: podSpec(index) } },
+  spec: {
+    replicas: podsPerApplication,
+    selector: { matchLabels: metadataOf(index).labels },
+    template: { spec: podSpec(index) },
+  },
+  status: { readyReplicas: podsPerApplication },
 })
 const claim = (index: number): object => ({ metadata: metadataOf(index) })
 const service = (index: number): object => ({
@@ -93,6 +98,13 @@ function answer({ pathname, searchParams }: URL, size: Size): object | undefined
   if (pathname.endsWith('/kube-proxy')) return { data: { kubeconfig: 'server: https://198.18.0.1:6443' } }
   const [from, limit] = [Number(searchParams.get('continue')), Number(searchParams.get('limit'))]
   if (limit === 0) return pathname === '/metrics' ? {} : undefined
+  const [, application] = /^app=app-(\d+)$/.exec(searchParams.get('labelSelector') ?? '') ?? []
+  const ofApplication = (_: unknown, replica: number) =>
+    pod(Number(application) + (replica * size.pods) / podsPerApplication, size)
+  if (application) return { metadata: {}, items: Array.from({ length: podsPerApplication }, ofApplication) }
+  // Every pod belongs to a Deployment or a DaemonSet.
+  if (pathname === '/api/v1/pods' && searchParams.get('labelSelector')?.startsWith('!pod-template-hash'))
+    return { metadata: {}, items: [] }
   const lists: Record<string, [number, typeof pod]> = {
     '/api/v1/nodes': [size.nodes, node],
     '/api/v1/pods': [size.pods, pod],

@@ -44,8 +44,7 @@ export function openGuard(operation: Operation, change: Change): Guard {
   const pending = new Set(change.steps)
   let comparison: Comparison | undefined
   let hasBegun = false
-  const repairs = (effect: Effect): boolean =>
-    change.isRepair || isRepair(effect, [...broken, ...(comparison?.unfinished?.suspects ?? [])])
+  const repairs = (effect: Effect): boolean => change.isRepair || isRepair(effect, broken)
 
   async function open(timeoutMs: number): Promise<Comparison | undefined> {
     if (comparison) return comparison

@@ -31,7 +31,12 @@ export interface WorkloadComparer {
    * Reads the workloads once.
    * @param recovered those that have been fine since the last step. It adds to them, and they may flap afterwards
    */
-  poll(api: KubeApi, baseline: Baseline, recovered: Set<string>, isLast: boolean): Promise<Lagging[]>
+  poll(
+    api: KubeApi,
+    baseline: Pick<Baseline, 'workloads'>,
+    recovered: Set<string>,
+    isLast: boolean,
+  ): Promise<Lagging[]>
   /** The workloads that someone else has deleted or redeployed, as of the last poll. */
   readonly foreign: Map<string, 'deleted' | 'redeployed'>
   /** How many pods of Holdfast's own workloads have been updated so far. */
