@@ -54,7 +54,7 @@ function registerCluster(command: CliCommand, cli: Cli): void {
   withUpgradeOptions(command)
     .addOption(maxUnavailableOption())
     .option('--install-kubeadm', 'on existing hosts: install each new kubeadm with apt or dnf')
-    .option('--no-backup', 'on existing hosts: do not back up etcd before each minor version')
+    .option('--no-backup', 'do not back up etcd first')
     .runOnCluster(async (name, options: UpgradeFlags & HostFlags) => {
       const {
         kubernetesVersion: version,
@@ -63,8 +63,9 @@ function registerCluster(command: CliCommand, cli: Cli): void {
         installKubeadm = false,
         backup,
       } = options
-      const [{ withVersion }, { refuseUnsafeUpgrade }] = await Promise.all([
+      const [{ withVersion }, { changeCluster }, { refuseUnsafeUpgrade }] = await Promise.all([
         import('../../spec/change.ts'),
+        import('../../operations/cluster/change.ts'),
         import('../../operations/cluster/upgrade-check.ts'),
       ])
       const isOnHosts = await cli.operateOn(options, name, async (_, cluster) => {
@@ -86,15 +87,12 @@ function registerCluster(command: CliCommand, cli: Cli): void {
         change: (declaration) => withVersion(declaration, version),
         replace: {},
         maxUnavailable,
-        run:
-          upgradeHosts &&
-          ((operation, _name, _change, how) =>
-            upgradeHosts(operation, name, version, {
-              ...how,
-              force,
-              backsUp: backup,
-              installsKubeadm: installKubeadm,
-            })),
+        run(operation, _name, change, given) {
+          const how = { ...given, backsUp: backup }
+          return upgradeHosts
+            ? upgradeHosts(operation, name, version, { ...how, force, installsKubeadm: installKubeadm })
+            : changeCluster(operation, name, change, how)
+        },
       })
     })
 }

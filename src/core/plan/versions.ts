@@ -51,6 +51,13 @@ export function versionProblems(wanted: string, running: readonly string[]): Pro
   return [error(path, message, `Upgrade to ${major}.${minor + 1} first.`)]
 }
 
+/**
+ * The version that the control planes leave for `wanted`. Undefined once one of them has `wanted`: from then on, no
+ * backup has the state from before the change.
+ */
+export const versionBefore = (wanted: string, running: readonly string[]): string | undefined =>
+  running.some((one) => compareVersions(one, wanted) === 0) ? undefined : running.toSorted(compareVersions)[0]
+
 /** etcd 3.6 needs members that ran at least 3.5.26 before (https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/). */
 const minVersionBefore36 = '3.5.26'
 

@@ -55,9 +55,7 @@ export async function verifyNewest(options: VerifyOptions, report: Report): Prom
     const file = backup.encrypted ? join(scratch, 'snapshot.db') : stored
     try {
       if (backup.encrypted) await unpackSnapshot(privateKey, backup, stored, file)
-      if ((await sha256OfFile(file)) !== backup.sha256) throw new Error('its checksum does not match')
-      const { revision } = readDatabaseStatus(file)
-      if (revision !== backup.revision) throw new Error(`it has revision ${revision}, not ${backup.revision}`)
+      await verifySnapshot(backup, file)
     } catch (error) {
       throw diskFullError(scratch, error) ?? damaged(backup.id, messageOf(error))
     }
@@ -67,6 +65,13 @@ export async function verifyNewest(options: VerifyOptions, report: Report): Prom
     ageSeconds: Math.round(ageMs / 1000),
     backup: { ...backup, copiedTo: source.location },
   }
+}
+
+/** @throws unless the decrypted snapshot is the database that the backup's record describes */
+export async function verifySnapshot(backup: Backup, file: string): Promise<void> {
+  if ((await sha256OfFile(file)) !== backup.sha256) throw new Error('its checksum does not match')
+  const { revision } = readDatabaseStatus(file)
+  if (revision !== backup.revision) throw new Error(`it has revision ${revision}, not ${backup.revision}`)
 }
 
 const damaged = (id: string, reason: string): HoldfastError =>

@@ -1,6 +1,7 @@
 import { asStep } from '../../base/events.ts'
 import { refuseLosses } from '../../core/plan/consent.ts'
 import type { Declaration } from '../../spec/types.ts'
+import { backUpBeforeUpgrade, backupNote, versionLeftBy } from '../backups/before-upgrade.ts'
 import { keepingLock, refuseLostLock, withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
 import { type Applied, type ApplyOptions, applyCluster } from './apply.ts'
@@ -15,6 +16,8 @@ export type ShownChange = Pick<Applied, 'cluster' | 'steps' | 'quorum' | 'proble
 export interface ChangeOptions extends ApplyOptions {
   /** If false, the change is only planned, and nothing is stored. */
   apply: boolean
+  /** Whether etcd is backed up before the Kubernetes version changes. Default: true. */
+  backsUp?: boolean
   /** Called once the change is known to be possible, before it is stored. */
   beforeChange?: (plan: Plan) => Promise<void>
 }
@@ -28,7 +31,7 @@ export async function changeCluster(
   operation: Operation,
   cluster: string,
   change: (declaration: Declaration) => Declaration,
-  { apply, beforeChange, ...options }: ChangeOptions,
+  { apply, backsUp = true, beforeChange, ...options }: ChangeOptions,
 ): Promise<Applied> {
   const { replace, maxUnavailable, roles, spreadsDns, onlyUpgrades, taints } = options
   const asked = {
@@ -41,7 +44,11 @@ export async function changeCluster(
     taints,
     keepsCharts: true,
   }
-  if (!apply) return planCluster(operation, cluster, asked)
+  if (!apply) {
+    const plan = await planCluster(operation, cluster, asked)
+    const isBackedUp = backsUp && (await versionLeftBy(operation, plan)) !== undefined
+    return isBackedUp ? { ...plan, notes: [...plan.notes, backupNote] } : plan
+  }
   return withOperationLock(operation, cluster, async (lock) => {
     const plan = await asStep(operation.report, 'examine', `Examine ${cluster}`, () =>
       planCluster(operation, cluster, { ...asked, errorsOnly: true }),
@@ -49,6 +56,9 @@ export async function changeCluster(
     const { problems, declared } = plan
     throwOnProblems(problems, `${cluster} cannot be changed like this`)
     refuseLosses(operation, problems)
+    const isRepair = replace?.machines !== undefined || options.drain?.cloudOnly === true
+    // Before the spec is stored, so that the backup has the old one.
+    if (backsUp) await backUpBeforeUpgrade(operation, plan, isRepair)
     await beforeChange?.(plan)
     await refuseLostLock(lock, cluster)
     await writeDeclared(operation, declared, change(declared.declaration))

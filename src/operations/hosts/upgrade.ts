@@ -1,5 +1,5 @@
 import { kubernetes } from '../../base/constants.ts'
-import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { InvalidInputError } from '../../base/errors.ts'
 import { hostsAtOnce, mapLimit } from '../../base/pool.ts'
 import { isConvertible, isUntested, untestedMessage } from '../../control-plane/kubeadm/host/versions.ts'
 import { observeHosts } from '../../control-plane/kubeadm/observe/hosts.ts'
@@ -9,17 +9,16 @@ import { nodesIn } from '../../core/plan/convert.ts'
 import { planUpgrade, upgradeRoute } from '../../core/plan/upgrade-hosts.ts'
 import { withVersion } from '../../spec/change.ts'
 import { compareVersions, minorOf, withoutV } from '../../spec/kubernetes-version.ts'
-import { takeBackups } from '../backups/backups.ts'
+import { backupNote } from '../backups/before-upgrade.ts'
 import { type ChangeOptions, changeCluster, type ShownChange } from '../cluster/change.ts'
 import { throwOnProblems } from '../cluster/create.ts'
 import { refuseUnsafeUpgrade } from '../cluster/upgrade-check.ts'
-import { type Cluster, type Operation, openCluster } from '../operation.ts'
+import { type Operation, openCluster } from '../operation.ts'
 import { type KubeadmRequest, provideKubeadm } from './provide-kubeadm.ts'
 
 export interface UpgradeOptions extends ChangeOptions {
   /** Accepts removed APIs that are in use, and an untested version. */
   force: boolean
-  backsUp: boolean
   installsKubeadm: boolean
 }
 
@@ -108,31 +107,16 @@ async function upgradeTo(upgrading: Upgrading, next: string, isLast: boolean): P
   const { operation, cluster, observed, options } = upgrading
   const { name } = cluster
   await refuseUnsafeUpgrade(cluster, next, options)
-  const backsUp =
-    options.backsUp && !!observed && compareVersions(minorOf(observed.version), minorOf(next)) < 0
-  const notes = backsUp ? ['etcd is backed up first.'] : []
   const isKnown = isLast ? !options.installsKubeadm : next !== minorOf(next)
   const found = isKnown ? next : await provideKubeadm(upgrading, next, isLast)
   if (typeof found !== 'string') {
     if (options.apply) throwOnProblems(found.problems, `${name} cannot be upgraded to ${next} yet`)
     const steps = observed ? planUpgrade(observed, next) : []
-    return { cluster: name, steps, quorum: [], problems: found.problems, notes: [...found.notes, ...notes] }
+    const notes = [...found.notes, ...(options.backsUp === false ? [] : [backupNote])]
+    return { cluster: name, steps, quorum: [], problems: found.problems, notes }
   }
-  const changed = await changeCluster(operation, name, (declaration) => withVersion(declaration, found), {
+  return changeCluster(operation, name, (declaration) => withVersion(declaration, found), {
     ...options,
     onlyUpgrades: !isLast || !isConvertible(found),
-    beforeChange: backsUp ? ({ declared }) => backUp(operation, declared) : undefined,
   })
-  return { ...changed, notes: options.apply ? changed.notes : [...changed.notes, ...notes] }
-}
-
-async function backUp(operation: Operation, cluster: Cluster): Promise<void> {
-  const [backup] = await takeBackups(operation, cluster, ['main']).catch((cause: unknown) => {
-    throw new HoldfastError(
-      'backup-not-taken',
-      `The upgrade has stopped, because etcd cannot be backed up. ${messageOf(cause)}`,
-      { remedy: 'To upgrade without a backup, add --no-backup.', cause },
-    )
-  })
-  operation.report({ type: 'note', message: `Backup ${backup?.id} has the data from before this upgrade.` })
 }

@@ -141,6 +141,8 @@ export async function backUp(cluster: SimulatedCluster): Promise<Backup> {
     kubernetesVersion: mastersOf(cluster)[0].userData.kubernetesVersion,
     generation,
     term: 1,
+    // One revision for each of the snapshot's two keys.
+    revision: 3,
     index,
     storageVersion: `${oldestEtcd(cluster)}.0`,
     secretsKeys: (await ensureSecretsKeys(store, 'try')).keys.map(({ name }) => name),
