@@ -143,6 +143,7 @@ type HostsAction =
   | 'retire-master'
   | 'guard-etcd'
   | 'renew-certificates'
+  | 'upgrade-control-plane'
   | 'upgrade-node'
   | 'configure-host'
   | 'record-settings'

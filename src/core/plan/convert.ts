@@ -21,9 +21,11 @@ export const nodesIn = (steps: readonly ConvertStep[], ...actions: ConvertStep['
   ...new Set(steps.flatMap(({ action, nodes }) => (actions.includes(action) ? nodes : []))),
 ]
 
+export const upgradeActions = ['upgrade-control-plane', 'upgrade-node'] as const
+
 /** In an upgrade, a spare cannot be compared with the masters, because neither has its final version yet. */
 export const sparesToCheck = (steps: readonly ConvertStep[]): string[] =>
-  nodesIn(steps, 'upgrade-node').length > 0 ? [] : nodesIn(steps, 'prepare-spares')
+  nodesIn(steps, ...upgradeActions).length > 0 ? [] : nodesIn(steps, 'prepare-spares')
 
 /** Whether the steps rewrite a master's etcd manifest so that it can no longer bootstrap a cluster. */
 export const restartsEtcd = (nodes: readonly HostNode[], steps: readonly ConvertStep[]): boolean =>

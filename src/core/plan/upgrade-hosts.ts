@@ -9,33 +9,55 @@ type Versioned = Pick<HostsCluster, 'nodes'> & { version: string }
 
 const versionsOf = ({ versions = [] }: HostNode): string[] => versions.toSorted(compareVersions)
 
+/** What the hosts show of earlier runs, by node name. */
+export interface UpgradeState {
+  /** These kubelets still have to be upgraded, whichever version they run. */
+  unfinished?: readonly string[]
+  /** Likewise, these masters' control planes. */
+  unfinishedMasters?: readonly string[]
+}
+
+/** If every image is a custom one, only kubelet hints at the control plane's version. */
+const controlPlaneOf = ({ versions = [] }: HostNode): readonly string[] =>
+  versions.length > 1 ? versions.slice(1) : versions
+
 /**
- * One node at a time: masters, spares, workers. Pure. kubeadm records the new version when it has upgraded the
- * first master. Until then every node has to be upgraded, even if its kubelet is new already.
- * @param unfinished nodes that still have to be upgraded after that, whichever version they run
+ * All control planes, and then the kubelets of masters, spares and workers, because no kubelet may be newer than an
+ * apiserver that it can reach (https://kubernetes.io/releases/version-skew-policy/). Pure. kubeadm records the new
+ * version when it has upgraded the first master. Until then every node has to be upgraded, even if its kubelet is new.
  */
 export function planUpgrade(
   { nodes, version }: Versioned,
   wanted: string,
-  unfinished: readonly string[] = [],
+  { unfinished = [], unfinishedMasters = [] }: UpgradeState = {},
 ): ConvertStep[] {
   if (compareVersions(version, wanted) > 0) return []
-  const isOlder = (one: string) => compareVersions(one, wanted) < 0
+  const isDue = (one: string): boolean => compareVersions(one, wanted) < 0
   const voters = nodes.filter(({ member }) => member === 'voter').length
-  const due = nodes.filter(
-    (node) => isOlder(version) || unfinished.includes(node.name) || versionsOf(node).some(isOlder),
-  )
-  const masters = due.filter(isMaster)
-  const workers = due.filter((node) => !isMaster(node) && !node.unreachable)
-  const sparesFirst = workers.toSorted((one, other) => Number(!one.isInPool) - Number(!other.isInPool))
-  return [...masters, ...sparesFirst].map((node) => ({
-    action: 'upgrade-node',
+  const stepOn = (node: HostNode, from: string | undefined) => ({
     nodes: [node.name],
-    where: `${isMaster(node) ? 'master' : 'node'} ${node.name}`,
-    reason: reasonOf([...versionsOf(node), version].find(isOlder), wanted),
+    reason: reasonOf(from, wanted),
     votersAfter: voters,
     ...(isMaster(node) ? { votersMeanwhile: voters - 1 } : {}),
-  }))
+  })
+  const masters = nodes.filter(isMaster)
+  const controlPlanes = masters.flatMap((node): ConvertStep[] => {
+    const from = [...controlPlaneOf(node), version].find(isDue)
+    if (from === undefined && !unfinishedMasters.includes(node.name)) return []
+    return [
+      { action: 'upgrade-control-plane', where: `control plane on ${node.name}`, ...stepOn(node, from) },
+    ]
+  })
+  const workers = nodes.filter((node) => !isMaster(node) && !node.unreachable)
+  const sparesFirst = workers.toSorted((one, other) => Number(!one.isInPool) - Number(!other.isInPool))
+  const kubelets = [...masters, ...sparesFirst].flatMap((node): ConvertStep[] => {
+    const { name, versions: [kubelet = version] = [] } = node
+    const from = [kubelet, version].find(isDue)
+    if (from === undefined && !unfinished.includes(name)) return []
+    const where = isMaster(node) ? `kubelet on master ${name}` : `node ${name}`
+    return [{ action: 'upgrade-node', where, ...stepOn(node, from) }]
+  })
+  return [...controlPlanes, ...kubelets]
 }
 
 /** The minor versions between the oldest control plane and `wanted`, such as `1.30`, and then `wanted`. Pure. */

@@ -26,7 +26,7 @@ export async function versionLeftBy(operation: Operation, plan: Planned): Promis
     )
     return versionBefore(wantedBy(plan), running)
   }
-  if (!steps.some(({ action }) => action === 'upgrade-node')) return undefined
+  if (!steps.some(({ action }) => action === 'upgrade-control-plane')) return undefined
   const { version, nodes } = await (await operation.hostsProvider())
     .access(cluster.declaration.cluster)
     .observe()

@@ -4,7 +4,7 @@ import { hostsAtOnce, mapLimit } from '../../base/pool.ts'
 import { isConvertible, isUntested, untestedMessage } from '../../control-plane/kubeadm/host/versions.ts'
 import { observeHosts } from '../../control-plane/kubeadm/observe/hosts.ts'
 import { readInstallation } from '../../control-plane/kubeadm/observe/installation.ts'
-import { unfinishedNodes } from '../../control-plane/kubeadm/plan/upgrade.ts'
+import { upgradeState } from '../../control-plane/kubeadm/plan/upgrade.ts'
 import { nodesIn } from '../../core/plan/convert.ts'
 import { planUpgrade, upgradeRoute } from '../../core/plan/upgrade-hosts.ts'
 import { withVersion } from '../../spec/change.ts'
@@ -93,7 +93,7 @@ async function unfinishedVersion({ cluster, observed }: Upgrading, wanted: strin
   if (!observed || compareVersions(minorOf(wanted), minorOf(observed.version)) <= 0) return []
   const { version } = observed
   if (upgradeRoute(observed, wanted)[0] === minorOf(version)) return []
-  const due = nodesIn(planUpgrade(observed, version, unfinishedNodes(observed)), 'upgrade-node')
+  const due = nodesIn(planUpgrade(observed, version, upgradeState(observed)), 'upgrade-node')
   const found = await mapLimit(due, hostsAtOnce, async (name) =>
     readInstallation(await cluster.cloud.host(name)),
   )

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { HostCommandError } from '../../../src/base/exec/host.ts'
+import { upgradeArguments } from '../../../src/control-plane/kubeadm/host/upgrade-command.ts'
 import { keepingPatch } from '../../../src/control-plane/kubeadm/manifests/kubelet-config.ts'
 import { kubeletFiles } from '../../../src/control-plane/kubeadm/observe/installation.ts'
 import { etcdImageTag, withEtcdImage } from '../../../src/control-plane/kubeadm/observe/next-configuration.ts'
@@ -60,7 +61,11 @@ async function planWith({
     ...shape,
   })
   const { steps, problems } = await upgradePlan({ hostOf, api } as never, observed, to)
-  return { upgraded: steps.flatMap(({ nodes }) => nodes).join(''), problems: said(problems), commands }
+  // A control plane's step is in upper case.
+  const names = steps.map(({ action, nodes: [name] }) =>
+    action === 'upgrade-node' ? name : name.toUpperCase(),
+  )
+  return { upgraded: names.join(''), problems: said(problems), commands }
 }
 
 const onB = (own: Record<string, string | undefined>): Situation => ({ hosts: { b: own } })
@@ -263,7 +268,7 @@ const cases: [string, Situation, RegExp | undefined][] = [
 test.each(cases)('%s', async (_, situation, expected) => {
   const { upgraded, problems } = await planWith(situation)
 
-  expect(upgraded).toBe('abcd')
+  expect(upgraded).toBe('Aabcd')
   expect(problems).toMatch(expected ?? /^$/)
 })
 
@@ -285,6 +290,29 @@ test('once the cluster has the version, a node without the new kubeadm stays beh
     expect.stringMatching(/^warning packages: b has kubeadm[^\n]*$/),
   ])
   expect((await planWith({ version: to, hosts: { a: hosts.b } })).upgraded).toBe('')
+})
+
+test('while a master lacks the new kubeadm, other control planes continue, but no kubelet does', async () => {
+  const nodes = { a: { versions: [from, to] }, b: master, c: master }
+
+  const { upgraded } = await planWith({ version: to, nodes, hosts: { c: { kubeadm: `v${from}` } } })
+
+  expect(upgraded).toBe('B')
+})
+
+test.each([
+  ['1.30.3', '', 'kubelet-config', 'control-plane'],
+  ['1.31.4', '', 'kubeconfig,kubelet-config', 'control-plane'],
+  ['1.34.3', 'kubeconfig,post-upgrade', 'kubeconfig,kubelet-config,post-upgrade', 'control-plane'],
+])("kubeadm %s skips the other pass's phases, if it has them", (version, ...expected) => {
+  const skipped = (['first-control-plane', 'control-plane', 'kubelet'] as const).map((pass) =>
+    (/--skip-phases=(\S+)/.exec(upgradeArguments(pass, version).join(' '))?.[1] ?? '').replaceAll(
+      /^preflight,|,addon.*/g,
+      '',
+    ),
+  )
+
+  expect(skipped).toEqual(expected)
 })
 
 test('a node whose upgrade was interrupted is finished, although its kubelet is new', async () => {

@@ -17,11 +17,11 @@ test.each([
 const step = (name: string, more = {}) =>
   ({ action: 'upgrade-node', nodes: [name], where: name, reason: '', votersAfter: 3, ...more }) as PlanStep
 
-test('only the upgrades of workers run at the same time', () => {
+test('only the upgrades of workers run at the same time, after the first has gone alone', () => {
   const steps = [
     step('settings', { action: 'configure-host' }),
     ...['a', 'b'].map((name) => step(name, { votersMeanwhile: 2 })),
-    ...['c', 'd', 'e'].map((name) => step(name)),
+    ...['c', 'd', 'e', 'f'].map((name) => step(name)),
     step('agent', { action: 'start-agent' }),
   ]
 
@@ -29,6 +29,6 @@ test('only the upgrades of workers run at the same time', () => {
     batch.map(({ where }) => where).join('+'),
   )
 
-  expect(together).toEqual(['settings', 'a', 'b', 'c+d', 'e', 'agent'])
+  expect(together).toEqual(['settings', 'a', 'b', 'c', 'd+e', 'f', 'agent'])
   expect(withParallelUpgrades(steps, 1)).toEqual(steps)
 })

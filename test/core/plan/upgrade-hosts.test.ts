@@ -10,8 +10,11 @@ const worker = (name: string, versions: string[], more: Partial<HostNode> = {}):
 const master = (name: string, versions: string[], more: Partial<HostNode> = {}) =>
   worker(name, versions, { member: 'voter', manifests: masterManifests, ...more })
 
-const named = (nodes: HostNode[], version: string, wanted: string) =>
-  planUpgrade({ nodes, version }, wanted).map(({ nodes }) => nodes.join())
+/** A control plane's step is in upper case. */
+const named = (nodes: HostNode[], version: string, wanted: string, state = {}) =>
+  planUpgrade({ nodes, version }, wanted, state)
+    .map(({ action, nodes }) => (action === 'upgrade-node' ? nodes.join() : nodes.join().toUpperCase()))
+    .join('')
 const codes = (nodes: HostNode[], version: string, wanted: string) =>
   upgradeHostsProblems({ nodes, version }, wanted).map(({ path }) => path)
 
@@ -27,7 +30,7 @@ test.each([
   expect(upgradeRoute({ nodes, version }, wanted)).toEqual(route)
 })
 
-test('masters are upgraded first, one at a time, while the others vote', () => {
+test('every control plane is upgraded before any kubelet, while the other masters vote', () => {
   const nodes = [
     worker('d', ['1.36.3']),
     ...['a', 'b', 'c'].map((name) => master(name, ['1.36.3', '1.36.3'])),
@@ -35,23 +38,24 @@ test('masters are upgraded first, one at a time, while the others vote', () => {
 
   const steps = planUpgrade({ nodes, version: '1.36.3' }, '1.37.3')
 
-  expect(steps.map(({ nodes, votersMeanwhile }) => [nodes.join(), votersMeanwhile])).toEqual([
-    ['a', 2],
-    ['b', 2],
-    ['c', 2],
-    ['d', undefined],
-  ])
+  expect(named(nodes, '1.36.3', '1.37.3')).toBe('ABCabcd')
+  expect(steps.map(({ votersMeanwhile }) => votersMeanwhile)).toEqual([...Array(6).fill(2), undefined])
 })
 
 test('after an interruption, only what is left is upgraded', () => {
   const done = master('a', ['1.37.3', '1.37.3'])
+  const resumed = (nodes: HostNode[], state = {}) => named(nodes, '1.37.3', '1.37.3', state)
 
-  expect(
-    named([done, master('b', ['1.36.3', '1.37.3']), worker('c', ['1.36.3'])], '1.37.3', '1.37.3'),
-  ).toEqual(['b', 'c'])
+  expect(resumed([done, master('b', ['1.36.3', '1.37.3']), worker('c', ['1.36.3'])])).toBe('bc')
+  expect(resumed([master('a', ['1.36.3', '1.37.3']), master('b', ['1.36.3', '1.37.3', '1.36.3'])])).toBe(
+    'Bab',
+  )
+  // Its images are custom ones, without a version.
+  expect(resumed([done, master('b', ['1.36.3'])])).toBe('Bb')
+  expect(resumed([done], { unfinishedMasters: ['a'] })).toBe('A')
   // Until kubeadm has recorded the new version, a new kubelet does not mean that its node is done.
-  expect(named([done, worker('c', ['1.37.3'])], '1.36.3', '1.37.3')).toEqual(['a', 'c'])
-  expect(named([done], '1.37.3', '1.37.3')).toEqual([])
+  expect(named([done, worker('c', ['1.37.3'])], '1.36.3', '1.37.3')).toBe('Aac')
+  expect(resumed([done])).toBe('')
 })
 
 test('spares follow the masters, so that no drain of a worker leaves them outdated', () => {
@@ -61,7 +65,7 @@ test('spares follow the masters, so that no drain of a worker leaves them outdat
     master('a', ['1.36.3']),
   ]
 
-  expect(named(nodes, '1.36.3', '1.37.3')).toEqual(['a', 'd', 'e'])
+  expect(named(nodes, '1.36.3', '1.37.3')).toBe('Aade')
 })
 
 test('no version is skipped, and none is taken back', () => {

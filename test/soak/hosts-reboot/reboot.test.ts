@@ -131,7 +131,7 @@ test('a host is not rebooted after a patch that fails or replaces kubelet', asyn
   await kubectl(host('a'), 'uncordon', 'host-e')
 })
 
-test('workers are upgraded at the same time', async () => {
+test('the first worker is upgraded alone', async () => {
   const due = '/etc/kubernetes/holdfast-upgrade/due'
   for (const letter of 'de') await host(letter).host.writeFile(due, '')
 
@@ -140,8 +140,8 @@ test('workers are upgraded at the same time', async () => {
   expect(code, said).toBe(0)
   const events = said.split('\n').filter((line) => line.includes('upgrade-node'))
   expect(events.flatMap((line) => /step-(started|finished)/.exec(line)?.[1] ?? [])).toEqual([
-    ...['started', 'started'],
-    ...['finished', 'finished'],
+    ...['started', 'finished'],
+    ...['started', 'finished'],
   ])
   for (const letter of 'de') await sh(host(letter), '[ ! -e "$1" ]', due)
 })

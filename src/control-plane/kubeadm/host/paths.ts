@@ -136,6 +136,8 @@ export const manifestsIn = (files: ReadonlyMap<string, string>): Manifests =>
  * interruption: the kubelet configuration patch, and the list of held packages.
  */
 export const upgradeFolder = 'holdfast-upgrade'
+/** The same for a master's control plane, which is upgraded in a step of its own. */
+export const controlPlaneUpgradeFolder = 'holdfast-upgrade-control-plane'
 
 /** Ends the name of a file that Holdfast replaced. systemd, sysctl and the shell ignore files with this ending. */
 export const replacedSuffix = '.before-holdfast'

@@ -1,12 +1,13 @@
 import { error, type Problem, warning } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
-import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
+import { type ConvertStep, nodesIn, upgradeActions } from '../../../core/plan/convert.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
 import {
   lostMemberProblems,
   planUpgrade,
   skewProblems,
+  type UpgradeState,
   upgradeHostsProblems,
 } from '../../../core/plan/upgrade-hosts.ts'
 import { compareVersions } from '../../../core/plan/versions.ts'
@@ -14,7 +15,8 @@ import type { Node } from '../../../kube/api/objects.ts'
 import { nodePath } from '../../../kube/kubeadm/nodes.ts'
 import { dataFolderIn } from '../../../kube/kubeadm/static-pod.ts'
 import { downloadPackages, type WantedPackages } from '../host/packages.ts'
-import { upgradeFolder } from '../host/paths.ts'
+import { controlPlaneUpgradeFolder, upgradeFolder } from '../host/paths.ts'
+import { hasUpgradePhases } from '../host/upgrade-command.ts'
 import type { KubeletConfig } from '../manifests/kubelet-config.ts'
 import { listImages } from '../manifests/read-manifests.ts'
 import type { Access } from '../observe/access.ts'
@@ -22,7 +24,7 @@ import { type Installation, readInstallation, readSharedKubeletConfig } from '..
 import { etcdImageTag, upgradedConfiguration } from '../observe/next-configuration.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { addonDriftProblems, readAddons, reinstallProblems } from '../preflight/addon-drift.ts'
-import { hasUpgradePhases, upgradePreflight } from '../preflight/kubeadm.ts'
+import { upgradePreflight } from '../preflight/kubeadm.ts'
 import { kubeletProblems } from '../preflight/kubelet.ts'
 import {
   binaryProblems,
@@ -48,13 +50,14 @@ export async function upgradePlan(
   observed: ObservedCluster,
   version: string,
 ): Promise<UpgradePlan> {
-  const planned = planUpgrade(observed, version, unfinishedNodes(observed))
+  const planned = planUpgrade(observed, version, upgradeState(observed))
   if (planned.length === 0) return { steps: [], problems: skewProblems(observed) }
   const lost = lostMemberProblems(observed, version)
   if (lost.length > 0) return { steps: [], problems: lost }
   const api = await hosts.api()
   const shared = await readSharedKubeletConfig(api)
-  const names = nodesIn(planned, 'upgrade-node')
+  const names = nodesIn(planned, ...upgradeActions)
+  const [first] = nodesIn(planned, 'upgrade-control-plane')
   const nodes = names.flatMap((name) =>
     observed.nodes.filter((node) => node.name === name && !node.unreachable),
   )
@@ -62,7 +65,7 @@ export async function upgradePlan(
     examineNode(hosts.hostOf(node.name, node.internalIp), node, observed, {
       version,
       shared: shared ?? {},
-      isFirst: node === nodes[0],
+      isFirst: node.name === first,
       runtime: (await api.tryGet<Node>(nodePath(node.name)))?.status?.nodeInfo?.containerRuntimeVersion ?? '',
     }),
   )
@@ -70,10 +73,11 @@ export async function upgradePlan(
   const unable = isBehind ? [] : found.filter(({ lacking }) => lacking.length > 0)
   // No kubelet may get ahead of an apiserver.
   const waitsForMaster = unable.some(({ node }) => isMaster(node))
-  const staying = found.filter((one) => unable.includes(one) || (waitsForMaster && !isMaster(one.node)))
-  const steps = planned.filter((step) => !staying.some(({ node }) => step.nodes.includes(node.name)))
-  const upgraded = found.filter((one) => !staying.includes(one))
-  const warnings = staying.flatMap(({ lacking }) =>
+  const steps = planned
+    .filter((step) => !unable.some(({ node }) => step.nodes.includes(node.name)))
+    .filter(({ action }) => !waitsForMaster || action === 'upgrade-control-plane')
+  const upgraded = found.filter(({ node }) => steps.some((step) => step.nodes.includes(node.name)))
+  const warnings = unable.flatMap(({ lacking }) =>
     lacking.map((one): Problem => ({ ...one, severity: 'warning' })),
   )
   if (steps.length === 0) return { steps, problems: warnings }
@@ -204,7 +208,11 @@ export function outdatedPackages(
   return manager && names.length > 0 ? { manager, names, version } : undefined
 }
 
-export const unfinishedNodes = ({ facts }: Pick<ObservedCluster, 'facts'>): string[] =>
-  [...facts].flatMap(([name, { files }]) =>
-    files.some((file) => file.startsWith(`${upgradeFolder}/`)) ? name : [],
-  )
+/** Pure. */
+export function upgradeState({ facts }: Pick<ObservedCluster, 'facts'>): UpgradeState {
+  const having = (folder: string): string[] =>
+    [...facts].flatMap(([name, { files }]) =>
+      files.some((file) => file.startsWith(`${folder}/`)) ? name : [],
+    )
+  return { unfinished: having(upgradeFolder), unfinishedMasters: having(controlPlaneUpgradeFolder) }
+}

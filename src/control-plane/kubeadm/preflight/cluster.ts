@@ -7,6 +7,7 @@ import {
   nodesIn,
   restartsEtcd,
   sparesToCheck,
+  upgradeActions,
 } from '../../../core/plan/convert.ts'
 import {
   type HostNode,
@@ -77,7 +78,7 @@ export function scopeOf({ nodes }: Pick<ObservedCluster, 'nodes'>, steps: readon
       ...sparesToCheck(steps),
     ].filter((name) => !nodes.some((node) => node.name === name && hasControlPlane(node))),
     certified: nodesIn(steps, 'certify-masters'),
-    upgraded: nodesIn(steps, 'upgrade-node'),
+    upgraded: nodesIn(steps, 'upgrade-control-plane'),
     routed: nodesIn(steps, 'name-endpoint'),
   }
 }
@@ -101,7 +102,7 @@ export async function refusals(
   )
   const changesEndpoint = steps.some(({ action }) => action === 'use-endpoint')
   const restarts =
-    nodesIn(steps, 'upgrade-node', 'configure-host').length > 0 || restartsEtcd(observed.nodes, steps)
+    nodesIn(steps, ...upgradeActions, 'configure-host').length > 0 || restartsEtcd(observed.nodes, steps)
   const { existing } = observed.endpoint
   // A new or reinstalled host becomes a node before it becomes a master.
   const joined = (spec.hosts ?? [])
@@ -166,7 +167,10 @@ export async function refusals(
  */
 export function rotationProblems({ facts }: ObservedCluster, steps: readonly ConvertStep[]): Problem[] {
   const keys = unfinishedRotation([...facts.values()])
-  if (!keys || nodesIn(steps, 'join-hosts', 'prepare-masters', 'prepare-spares', 'upgrade-node').length === 0)
+  if (
+    !keys ||
+    nodesIn(steps, 'join-hosts', 'prepare-masters', 'prepare-spares', ...upgradeActions).length === 0
+  )
     return []
   const remedy = `Run ${rotateCommand(keys)} first. If a master is lost, replace it with a spare, or scale down to one master.`
   return [

@@ -1,7 +1,6 @@
 import { error, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import { type Host, HostCommandError } from '../../../base/exec/host.ts'
 import { configFile, formatFor } from '../../../kube/kubeadm/formats.ts'
-import { compareVersions } from '../../../spec/kubernetes-version.ts'
 import { withoutProxy } from '../host/login-proxy.ts'
 
 /** kubeadm 1.34 only prints this and continues. */
@@ -103,9 +102,6 @@ export const initPreflight = (host: Host, address: string, version: string): Pro
     },
     { kind: 'ClusterConfiguration', kubernetesVersion: `v${version}` },
   ])
-
-/** Before that, `kubeadm upgrade apply` can neither run nor skip single phases. */
-export const hasUpgradePhases = (version: string): boolean => compareVersions(version, '1.32.0') >= 0
 
 /** What would stop `kubeadm upgrade`. The host must have the new kubeadm, with `hasUpgradePhases`. */
 export const upgradePreflight = (host: Host, verb: 'apply' | 'node', version: string): Promise<Problem[]> =>

@@ -15,7 +15,7 @@ import { spreadDns } from './spread-dns.ts'
 import { configurePower, copyAgents, startAgents } from './start-agents.ts'
 import type { StepContext } from './step-context.ts'
 import { restoreEndpoint, restoreHosts, undoMasters } from './undo.ts'
-import { upgradeNodes } from './upgrade.ts'
+import { upgradeControlPlanes, upgradeNodes } from './upgrade.ts'
 
 /** Each step can be interrupted at any point and repeated. */
 const steps: Record<
@@ -39,6 +39,7 @@ const steps: Record<
   'check-balancer': checkBalancers,
   'compare-members': compareData,
   'spread-dns': spreadDns,
+  'upgrade-control-plane': upgradeControlPlanes,
   'upgrade-node': upgradeNodes,
   'configure-host': configureHosts,
   'record-settings': recordSettings,

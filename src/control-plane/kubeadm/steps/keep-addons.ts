@@ -6,7 +6,7 @@ import type { KubeApi } from '../../../kube/api/api.ts'
 import type { Deployment } from '../../../kube/api/objects.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import type { KubeadmAddon } from '../host/installed.ts'
-import { upgradeFolder } from '../host/paths.ts'
+import { controlPlaneUpgradeFolder } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 import { addonPaths, hasOwnImage } from '../preflight/addon-drift.ts'
 
@@ -32,7 +32,7 @@ const overwritten = [
   '/apis/rbac.authorization.k8s.io/v1/clusterroles/system:coredns',
 ]
 
-const savedFile = inKubernetes(`${upgradeFolder}/addons.json`)
+const savedFile = inKubernetes(`${controlPlaneUpgradeFolder}/addons.json`)
 
 const containersIn = (workload: unknown) => (workload as Deployment).spec?.template?.spec?.containers ?? []
 

@@ -1,56 +1,88 @@
-import { readdir } from 'node:fs/promises'
-import { basename, join } from 'node:path'
-import { imageReferences } from '../../../assets/images.ts'
-import { componentVersions } from '../../../assets/versions.ts'
-import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
-import { sha256OfFile } from '../../../base/exec/local.ts'
-import { untilClear } from '../../../base/until.ts'
-import { importImageCommand } from '../../../clouds/machine-archive.ts'
-import { forgetsReadiness, isMaster } from '../../../core/plan/host-node.ts'
+import { forgetsReadiness, type HostNode, isMaster } from '../../../core/plan/host-node.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
-import { kubeApi } from '../../../kube/api/api.ts'
-import type { Node } from '../../../kube/api/objects.ts'
 import type { ClusterConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
-import { nodePath, whyNotReady } from '../../../kube/kubeadm/nodes.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { apiPortIn, hostIn } from '../../../kube/kubeadm/static-pod.ts'
 import { withoutV } from '../../../spec/kubernetes-version.ts'
 import type { KubeadmInput } from '../agent/master/kubeadm.ts'
 import { kubeadmAddons, readInstalled } from '../host/installed.ts'
 import { keepingProxy } from '../host/login-proxy.ts'
-import { heldPackages, holdPackages, installPackages, type WantedPackages } from '../host/packages.ts'
-import { ownFolder, upgradeFolder } from '../host/paths.ts'
-import { readFiles } from '../host/read-files.ts'
+import { controlPlaneUpgradeFolder, upgradeFolder } from '../host/paths.ts'
+import { hasUpgradePhases, type UpgradePass, upgradeArguments } from '../host/upgrade-command.ts'
 import { handEditsIn } from '../manifests/hand-edits.ts'
 import { keepingPatch } from '../manifests/kubelet-config.ts'
 import { listImages, readManifests } from '../manifests/read-manifests.ts'
 import { hasOwnBinaries, type Installation, readInstallation } from '../observe/installation.ts'
-import { withEtcdImage } from '../observe/next-configuration.ts'
+import { upgradedConfiguration, withEtcdImage } from '../observe/next-configuration.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { outdatedPackages } from '../plan/upgrade.ts'
 import { readAddons } from '../preflight/addon-drift.ts'
-import { hasUpgradePhases } from '../preflight/kubeadm.ts'
 import { drain, uncordonHosts } from './drain.ts'
 import { writeConfiguration } from './endpoint.ts'
 import { installAddons } from './install-addons.ts'
 import { keepingAddons, setAddonImages } from './keep-addons.ts'
 import { keepingPodsReady } from './kubelet.ts'
+import { untilBack, untilSteady } from './kubelet-return.ts'
 import { pullImagesOn, pullWithEtcdFallback } from './pull-images.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext, untilReady } from './step-context.ts'
+import { copyBinaries, copyImages, upgradePackages, upgradeRuntime } from './upgrade-binaries.ts'
+
+/* Follows https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-upgrade/, in two passes. */
 
 const upgradeTimeoutMs = 15 * 60_000
-const returnTimeoutMs = 5 * 60_000
-const steadyMs = 20_000
 
-const patchesFolder = inKubernetes(`${upgradeFolder}/patches`)
-const patchFile = `${patchesFolder}/kubeletconfiguration+merge.json`
-const holdsFile = inKubernetes(`${upgradeFolder}/held-packages`)
+const patchesOf = (pass: UpgradePass): string =>
+  inKubernetes(`${pass === 'kubelet' ? upgradeFolder : controlPlaneUpgradeFolder}/patches`)
 
-/** Follows https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-upgrade/ */
+/** Restarts no kubelet. */
+export async function upgradeControlPlanes(context: StepContext, names: readonly string[]): Promise<void> {
+  const observed = await context.observe()
+  for (const next of nodesNamed(context, observed, names)) await upgradeControlPlane(context, observed, next)
+}
+
 export async function upgradeNodes(context: StepContext, names: readonly string[]): Promise<void> {
   const observed = await context.observe()
   for (const next of nodesNamed(context, observed, names)) await upgradeNode(context, observed, next)
+}
+
+async function upgradeControlPlane(
+  context: StepContext,
+  observed: ObservedCluster,
+  one: ConnectedNode,
+): Promise<void> {
+  const { node, host } = one
+  const version = context.cluster.spec.kubernetesVersion
+  const isFirst = observed.version !== version
+  const pass = isFirst ? 'first-control-plane' : 'control-plane'
+  const kubernetesVersion = `v${version}`
+  // Everything that may fail on any node runs before the first change.
+  const prepared = isFirst ? observed.nodes.filter(({ unreachable }) => !unreachable) : [node]
+  const prepare = (next: ClusterConfiguration): Promise<void> =>
+    prepareNodes(context, observed, prepared, { ...next, kubernetesVersion })
+  let configuration = withEtcdImage(observed, version)
+  if (etcdMinor(configuration) === etcdMinor(observed.configuration)) await prepare(configuration)
+  else configuration = await pullWithEtcdFallback(context, configuration, prepare)
+  const input = {
+    configuration: { ...configuration, kubernetesVersion },
+    identity: identityOf(observed, node),
+  }
+
+  const installation = await readInstallation(host)
+  await writeKubeletPatch(host, pass, installation)
+  if (installation.isOwn) await copyBinaries(context, host, version, ['kubeadm', 'kubectl'])
+  context.progress('restarting its control plane')
+  if (isFirst && configuration !== observed.configuration)
+    await writeConfiguration(await context.api(), configuration)
+  await writeEditPatches(host, pass, input, environmentOf(observed, node))
+  const upgrade = (): Promise<void> => runKubeadm(observed, one, pass, version)
+  await (hasUpgradePhases(version) ? upgrade() : keepingAddons(context.api, host, upgrade))
+  await untilReady(context, host)
+  // kubeadm has renewed the certificates.
+  await context.agents.run(host, 'restart-certificate-users')
+  if (hasKubelet(node, version) && (await mastersHave(context, version)))
+    await upgradeAddons(context, host, input)
+  await host.run(['rm', '-rf', inKubernetes(controlPlaneUpgradeFolder)])
 }
 
 async function upgradeNode(
@@ -60,68 +92,70 @@ async function upgradeNode(
 ): Promise<void> {
   const { node, host } = one
   const version = context.cluster.spec.kubernetesVersion
-  const isFirst = isMaster(node) && observed.version !== version
-  const addons = await readAddons(await context.api())
-  const kubernetesVersion = `v${version}`
-  // Everything that may fail on any node runs before the first change.
-  const prepared = isFirst ? observed.nodes.filter(({ unreachable }) => !unreachable) : [node]
-  const prepare = async (next: ClusterConfiguration): Promise<void> => {
-    for (const other of prepared.map((each) => connected(context, each)))
-      await prepareNode(context, observed, other, { ...next, kubernetesVersion }, !!addons['kube-proxy'])
-  }
-  let configuration = withEtcdImage(observed, version)
-  if (etcdMinor(configuration) === etcdMinor(observed.configuration)) await prepare(configuration)
-  else configuration = await pullWithEtcdFallback(context, configuration, prepare)
-  const upgraded = { ...configuration, kubernetesVersion }
-
+  const configuration = upgradedConfiguration(observed, version)
   const installation = await readInstallation(host)
-  await host.writeFile(patchFile, JSON.stringify(keepingPatch(installation.config ?? {})))
-  if (installation.isOwn) await copyBinaries(context, host, version, ['kubeadm', 'kubectl'])
-  context.progress(isMaster(node) ? 'restarting its control plane' : 'upgrading its configuration')
-  if (isFirst && configuration !== observed.configuration)
-    await writeConfiguration(await context.api(), configuration)
-  const verb = isFirst ? ['apply', `v${version}`, '--yes'] : ['node']
-  // The plan has run the preflight, if kubeadm can run it alone. Its test Job needs a node for pods, and a pod network.
-  const phases = hasUpgradePhases(version)
-    ? `--skip-phases=${['preflight', ...kubeadmAddons.map((name) => `addon/${name}`)]}`
-    : '--ignore-preflight-errors=SystemVerification,CreateJob'
-  const { pods = {}, servers = {} } = observed.facts.get(node.name) ?? {}
-  const direct = [
-    observed.endpoint.name,
-    ...Object.values(servers).map(hostIn),
-    ...observed.nodes.filter(isMaster).map(({ address }) => address),
-  ]
-  const env = keepingProxy(pods['kube-scheduler'], direct)
-  const identity = { name: node.name, address: node.address, port: apiPortIn(pods) }
-  if (isMaster(node)) await writeEditPatches(host, { configuration: upgraded, identity }, env)
-  const command = ['kubeadm', 'upgrade', ...verb, phases, `--patches=${patchesFolder}`] as const
-  const upgrade = (): Promise<unknown> => host.run(command, { env, timeoutMs: upgradeTimeoutMs })
-  await (isMaster(node) && !hasUpgradePhases(version) ? keepingAddons(context.api, host, upgrade) : upgrade())
-  if (isMaster(node)) {
-    await untilReady(context, host)
-    // kubeadm has renewed the certificates.
-    await context.agents.run(host, 'restart-certificate-users')
-  }
+  const isPrepared =
+    isMaster(node) && hasNewControlPlane(node, version) && installation.programs.kubeadm === version
+  if (!isPrepared) await prepareNodes(context, observed, [node], configuration)
+  await writeKubeletPatch(host, 'kubelet', installation)
+  if (installation.isOwn && !isPrepared) await copyBinaries(context, host, version, ['kubeadm', 'kubectl'])
+  context.progress('upgrading its configuration')
+  await runKubeadm(observed, one, 'kubelet', version)
 
   await upgradeKubelet(context, one, installation, version)
   await untilBack(context, node.name, version)
   if (isMaster(node)) await untilSteady(context, one)
   // Like kubeadm, after the last master: kube-proxy must not be newer than any apiserver.
   if (isMaster(node) && (await mastersHave(context, version)))
-    await upgradeAddons(context, host, { configuration: upgraded, identity })
+    await upgradeAddons(context, host, { configuration, identity: identityOf(observed, node) })
   await uncordonHosts(context, [node.name])
   await host.run(['rm', '-rf', inKubernetes(upgradeFolder)])
 }
 
+const identityOf = ({ facts }: ObservedCluster, { name, address }: HostNode): KubeadmInput['identity'] => ({
+  name,
+  address,
+  port: apiPortIn(facts.get(name)?.pods ?? {}),
+})
+
+function environmentOf(
+  { facts, endpoint, nodes }: ObservedCluster,
+  { name }: HostNode,
+): Record<string, string> {
+  const { pods = {}, servers = {} } = facts.get(name) ?? {}
+  return keepingProxy(pods['kube-scheduler'], [
+    endpoint.name,
+    ...Object.values(servers).map(hostIn),
+    ...nodes.filter(isMaster).map(({ address }) => address),
+  ])
+}
+
+async function runKubeadm(
+  observed: ObservedCluster,
+  { node, host }: ConnectedNode,
+  pass: UpgradePass,
+  version: string,
+): Promise<void> {
+  await host.run(['kubeadm', ...upgradeArguments(pass, version), `--patches=${patchesOf(pass)}`], {
+    env: environmentOf(observed, node),
+    timeoutMs: upgradeTimeoutMs,
+  })
+}
+
+/** This file also shows that the pass is unfinished. */
+const writeKubeletPatch = (host: Host, pass: UpgradePass, { config = {} }: Installation): Promise<void> =>
+  host.writeFile(`${patchesOf(pass)}/kubeletconfiguration+merge.json`, JSON.stringify(keepingPatch(config)))
+
 /** Makes kubeadm keep what an administrator has changed in this master's manifests. */
 async function writeEditPatches(
   host: Host,
+  pass: UpgradePass,
   { configuration, identity }: KubeadmInput,
   env: Record<string, string>,
 ): Promise<void> {
   const manifests = await readManifests(host, configuration, identity, env)
   for (const { component, patch } of handEditsIn(manifests, configuration))
-    await host.writeFile(`${patchesFolder}/${component}+json.json`, JSON.stringify(patch), { mode: 0o600 })
+    await host.writeFile(`${patchesOf(pass)}/${component}+json.json`, JSON.stringify(patch), { mode: 0o600 })
 }
 
 /** Both ways keep an administrator's edits, and neither reinstalls an add-on that was removed from an adopted cluster. */
@@ -136,26 +170,34 @@ async function upgradeAddons(context: StepContext, host: Host, input: KubeadmInp
 
 const etcdMinor = ({ etcd }: ClusterConfiguration): string => minorOf(etcd?.local?.imageTag ?? '')
 
+const hasKubelet = ({ versions: [kubelet = ''] = [] }: HostNode, version: string): boolean =>
+  compareVersions(kubelet, version) >= 0
+
+const hasNewControlPlane = ({ versions = [] }: HostNode, version: string): boolean =>
+  versions.slice(1).every((one) => compareVersions(one, version) === 0)
+
 const mastersHave = async (context: StepContext, version: string): Promise<boolean> =>
   (await context.observe()).nodes
     .filter(isMaster)
-    .every(({ versions = [''] }) => versions.every((one) => compareVersions(one, version) >= 0))
+    .every((node) => hasKubelet(node, version) && hasNewControlPlane(node, version))
 
-/** Fetches a node's images. Affects nothing that is running. */
-async function prepareNode(
+/** Fetches the nodes' images. Affects nothing that is running. */
+async function prepareNodes(
   context: StepContext,
   { version: present }: ObservedCluster,
-  { node, host }: ConnectedNode,
+  nodes: readonly HostNode[],
   configuration: ClusterConfiguration,
-  hasProxy: boolean,
 ): Promise<void> {
   const version = withoutV(configuration.kubernetesVersion)
-  if (await hasOwnBinaries(host)) await copyImages(context, host, version)
-  else if (isMaster(node) || hasProxy)
-    await pullImagesOn(context, host, { ...node, isMaster: isMaster(node) }, configuration)
-  // Once the cluster has the version, only this file shows that the node still has to be upgraded.
-  const isAhead = present !== version && compareVersions(node.versions?.[0] ?? '', version) >= 0
-  if (isAhead) await host.writeFile(inKubernetes(`${upgradeFolder}/due`), '')
+  const hasProxy = !!(await readAddons(await context.api()))['kube-proxy']
+  for (const { node, host } of nodes.map((each) => connected(context, each))) {
+    if (await hasOwnBinaries(host)) await copyImages(context, host, version)
+    else if (isMaster(node) || hasProxy)
+      await pullImagesOn(context, host, { ...node, isMaster: isMaster(node) }, configuration)
+    // Once the cluster has the version, only this file shows that the node still has to be upgraded.
+    if (compareVersions(present, version) < 0 && hasKubelet(node, version))
+      await host.writeFile(inKubernetes(`${upgradeFolder}/due`), '')
+  }
 }
 
 async function upgradeKubelet(
@@ -189,112 +231,4 @@ function inTurn(action: () => Promise<void>): Promise<void> {
   const turn = lastTurn.then(action)
   lastTurn = turn.catch(() => {})
   return turn
-}
-
-async function upgradePackages(
-  context: StepContext,
-  host: Host,
-  wanted: WantedPackages | undefined,
-): Promise<void> {
-  const before = (await readFiles(host, [holdsFile])).get(holdsFile)?.split('\n').filter(Boolean) ?? []
-  if (!wanted) return holdPackages(host, before)
-  context.progress(`installing ${wanted.names.join(' and ')} with ${wanted.manager}`)
-  const held = [...new Set([...before, ...(await heldPackages(host, wanted.manager))])]
-  await host.writeFile(holdsFile, held.join('\n'))
-  await installPackages(host, wanted)
-  await holdPackages(host, held)
-}
-
-/** @throws HoldfastError `node-not-back`. */
-async function untilBack({ api }: StepContext, name: string, version: string): Promise<void> {
-  const obstacle = async (): Promise<string | undefined> => {
-    const node = await (await api()).get<Node>(nodePath(name))
-    const runs = node.status?.nodeInfo?.kubeletVersion
-    return compareVersions(runs ?? '', version) >= 0 ? whyNotReady(node) : `its kubelet reports ${runs}`
-  }
-  const reason = await untilClear(() => obstacle().catch(messageOf), {
-    timeoutMs: returnTimeoutMs,
-    everyMs: 1_000,
-  })
-  if (reason === undefined) return
-  throw new HoldfastError('node-not-back', `${name} is not ready with Kubernetes ${version}: ${reason}`, {
-    remedy: `Check \`holdfast logs ${name} --component kubelet\`, then rerun the command.`,
-  })
-}
-
-/**
- * A new kubelet may replace the static pods seconds after it reports its node as Ready. The next node must wait for
- * that, or two etcd members could be down at the same time.
- * @throws HoldfastError `node-not-back`.
- */
-async function untilSteady(
-  { apiserverOn, progress }: StepContext,
-  { node, host }: ConnectedNode,
-): Promise<void> {
-  progress('waiting until its control plane stays ready')
-  const api = kubeApi(await apiserverOn(host))
-  let since = Date.now()
-  const obstacle = async (): Promise<string | undefined> => {
-    const problem = await api.rawGet('/readyz', { timeoutMs: 5_000 }).then(() => undefined, messageOf)
-    if (problem) since = Date.now()
-    return problem ?? (Date.now() - since < steadyMs ? 'it keeps restarting' : undefined)
-  }
-  const reason = await untilClear(obstacle, { timeoutMs: returnTimeoutMs, everyMs: 500 }).finally(() =>
-    api.close(),
-  )
-  if (reason === undefined) return
-  throw new HoldfastError('node-not-back', `The apiserver on ${node.name} did not stay ready: ${reason}`, {
-    remedy: `Check \`holdfast logs ${node.name} --component kubelet\`, then rerun the command.`,
-  })
-}
-
-/** Containers keep running while containerd restarts. */
-async function upgradeRuntime(context: StepContext, host: Host, version: string): Promise<void> {
-  const { binDir, cniDir } = await context.assets(host, version)
-  const files = [
-    ...['containerd-shim-runc-v2', 'runc', 'ctr', 'containerd'].map(
-      (name) => [join(binDir, name), join(ownFolder, name)] as const,
-    ),
-    ...(await readdir(cniDir)).map((name) => [join(cniDir, name), join('/opt/cni/bin', name)] as const),
-  ]
-  const { stdout } = await host.run([
-    'sh',
-    '-c',
-    'sha256sum "$@" 2>/dev/null || :',
-    'sh',
-    ...files.map(([, path]) => path),
-  ])
-  for (const [source, path] of files) {
-    if (stdout.includes(await sha256OfFile(source))) continue
-    context.progress(`copying ${basename(path)}`)
-    await host.upload(source, path, { mode: 0o755 })
-  }
-  await host.run(['systemctl', 'restart', 'containerd'])
-}
-
-async function copyBinaries(
-  context: StepContext,
-  host: Host,
-  version: string,
-  names: readonly string[],
-): Promise<void> {
-  const { binDir } = await context.assets(host, version)
-  for (const name of names) {
-    context.progress(`copying ${name}`)
-    await host.upload(join(binDir, name), join(ownFolder, name), { mode: 0o755 })
-  }
-}
-
-async function copyImages(context: StepContext, host: Host, version: string): Promise<void> {
-  const { imagesDir } = await context.assets(host, version)
-  const { stdout } = await host.run(['ctr', '--namespace', 'k8s.io', 'images', 'list', '--quiet'])
-  const present = stdout.split('\n')
-  for (const [name, reference] of Object.entries(imageReferences(componentVersions(version)))) {
-    if (present.includes(reference)) continue
-    context.progress(`copying the ${name} image`)
-    const archive = `/var/lib/holdfast/${name}.tar`
-    await host.upload(join(imagesDir, `${name}.tar`), archive)
-    await host.run([...importImageCommand, archive], { timeoutMs: upgradeTimeoutMs })
-    await host.run(['rm', archive])
-  }
 }
