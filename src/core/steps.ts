@@ -70,6 +70,8 @@ export interface ChangeHosts {
   masters?: readonly string[]
   /** Whether its new masters or spares get the control plane taint. Default: `taintsNewMasters`. */
   taints?: boolean
+  /** An upgrade step that goes to an older version: the spec's, or the kubelet that the node ran before. */
+  goesBack?: 'downgrade' | 'revert'
   /** etcd voters after this step. */
   votersAfter: number
   /** Available voters during this step, if some restart. */

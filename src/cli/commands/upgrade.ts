@@ -1,3 +1,4 @@
+import { Option } from 'commander'
 import { kubernetes } from '../../base/constants.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import type { MaxUnavailable } from '../../core/plan/max-unavailable.ts'
@@ -6,6 +7,7 @@ import type { CliCommand } from '../command.ts'
 import type { Cli } from '../context.ts'
 import { drainSettings, drainWords } from '../drain-options.ts'
 import { flagWords, maxUnavailableOption } from '../options.ts'
+import { planOrApply } from '../show-plan.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
 
 const examples = `
@@ -14,6 +16,7 @@ Upgrades the masters one at a time, then the workers, then CoreDNS and kube-prox
 Examples:
   holdfast upgrade cluster try    Show the plan for the newest version
   holdfast upgrade cluster try --yes
+  holdfast upgrade cluster shop --revert-kubelet host-d --yes
   holdfast upgrade cluster try --kubernetes-version ${kubernetes.defaultVersion} --yes`
 
 const fleetExamples = `
@@ -32,6 +35,7 @@ interface UpgradeFlags extends ChangeFlags {
 interface HostFlags {
   maxUnavailable?: MaxUnavailable
   installKubeadm?: boolean
+  revertKubelet?: string
   backup: boolean
 }
 
@@ -55,7 +59,16 @@ function registerCluster(command: CliCommand, cli: Cli): void {
     .addOption(maxUnavailableOption())
     .option('--install-kubeadm', 'on existing hosts: install each new kubeadm with apt or dnf')
     .option('--no-backup', 'do not back up etcd first')
+    .addOption(
+      new Option(
+        '--revert-kubelet <node>',
+        "on existing hosts: only put back this node's previous kubelet",
+      ).conflicts(['kubernetesVersion', 'installKubeadm', 'maxUnavailable']),
+    )
     .runOnCluster(async (name, options: UpgradeFlags & HostFlags) => {
+      if (options.revertKubelet !== undefined) return revertOn(cli, options, name, options.revertKubelet)
+      // The default version must never downgrade a cluster.
+      const allowsDowngrade = command.getOptionValueSource('kubernetesVersion') === 'cli'
       const {
         kubernetesVersion: version,
         force = false,
@@ -90,11 +103,34 @@ function registerCluster(command: CliCommand, cli: Cli): void {
         run(operation, _name, change, given) {
           const how = { ...given, backsUp: backup }
           return upgradeHosts
-            ? upgradeHosts(operation, name, version, { ...how, force, installsKubeadm: installKubeadm })
+            ? upgradeHosts(operation, name, version, {
+                ...how,
+                force,
+                allowsDowngrade,
+                installsKubeadm: installKubeadm,
+              })
             : changeCluster(operation, name, change, how)
         },
       })
     })
+}
+
+async function revertOn(cli: Cli, options: ChangeFlags, name: string, node: string): Promise<void> {
+  await cli.operateOn(options, name, async (_, cluster) => {
+    if (cluster.declaration.cluster.spec.hosts) return
+    throw new HoldfastError(
+      'not-on-hosts',
+      `--revert-kubelet is for existing hosts, and ${name} has instance groups`,
+      {
+        remedy: 'To undo a patch upgrade, specify the previous version with --kubernetes-version.',
+      },
+    )
+  })
+  const { revertKubelet } = await import('../../operations/hosts/revert-kubelet.ts')
+  await planOrApply(cli, options, async (operation, apply) => ({
+    ...(await revertKubelet(operation, name, node, { apply, drain: drainSettings(options) })),
+    command: `upgrade cluster ${name} --revert-kubelet ${node}${drainWords(options)} --yes`,
+  }))
 }
 
 const hasGroups = (cluster: string): HoldfastError =>

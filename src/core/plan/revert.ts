@@ -75,7 +75,9 @@ export function planUncordonHosts(
 ): ConvertStep[] {
   const names = nodes
     .filter(({ isDrained, unreachable }) => isDrained && !unreachable)
-    .filter(({ name }) => !upgrade.some((step) => step.nodes.includes(name)))
+    .filter(
+      ({ name }) => !upgrade.some((step) => step.action === 'upgrade-node' && step.nodes.includes(name)),
+    )
     .map(({ name }) => name)
   if (names.length === 0) return []
   const votersAfter = nodes.filter(({ member }) => member === 'voter').length

@@ -2,7 +2,13 @@ import type { Problem } from '../../base/errors.ts'
 import { versionNumbers } from '../../spec/kubernetes-version.ts'
 import { type ConvertStep, stoppedProblems, unhealthyMemberProblems } from './convert.ts'
 import { type HostNode, type HostsCluster, isMaster } from './host-node.ts'
-import { compareVersions, minorOf, versionProblems } from './versions.ts'
+import {
+  compareVersions,
+  isLaterPatch,
+  minorOf,
+  patchDowngradeProblems,
+  versionProblems,
+} from './versions.ts'
 
 /** A cluster with the version that kubeadm recorded for it. */
 type Versioned = Pick<HostsCluster, 'nodes'> & { version: string }
@@ -15,29 +21,48 @@ export interface UpgradeState {
   unfinished?: readonly string[]
   /** Likewise, these masters' control planes. */
   unfinishedMasters?: readonly string[]
+  /** These kubelets were reverted, and stay as they are. */
+  held?: readonly string[]
+  /** Newer versions are replaced too. */
+  isDowngrade?: boolean
 }
 
 /** If every image is a custom one, only kubelet hints at the control plane's version. */
 const controlPlaneOf = ({ versions = [] }: HostNode): readonly string[] =>
   versions.length > 1 ? versions.slice(1) : versions
 
+/** Whether going to `wanted` is a patch downgrade. A newer kubelet alone does not make it one. Pure. */
+export function hasLaterPatch({ nodes, version }: Versioned, wanted: string): boolean {
+  const running = [version, ...nodes.filter(isMaster).flatMap(({ versions = [] }) => versions.slice(1))]
+  return (
+    running.some((one) => isLaterPatch(one, wanted)) &&
+    running.every((one) => compareVersions(minorOf(one), minorOf(wanted)) <= 0)
+  )
+}
+
+/** Outside a downgrade, a component may be ahead of `wanted`. */
+export const needsVersion = (present: string, wanted: string, isDowngrade = false): boolean =>
+  isDowngrade ? compareVersions(present, wanted) !== 0 : compareVersions(present, wanted) < 0
+
 /**
  * All control planes, and then the kubelets of masters, spares and workers, because no kubelet may be newer than an
  * apiserver that it can reach (https://kubernetes.io/releases/version-skew-policy/). Pure. kubeadm records the new
  * version when it has upgraded the first master. Until then every node has to be upgraded, even if its kubelet is new.
+ * For the same reason, kubelets that go back come first.
  */
 export function planUpgrade(
   { nodes, version }: Versioned,
   wanted: string,
-  { unfinished = [], unfinishedMasters = [] }: UpgradeState = {},
+  { unfinished = [], unfinishedMasters = [], held = [], isDowngrade = false }: UpgradeState = {},
 ): ConvertStep[] {
-  if (compareVersions(version, wanted) > 0) return []
-  const isDue = (one: string): boolean => compareVersions(one, wanted) < 0
+  if (compareVersions(version, wanted) > 0 && !isDowngrade) return []
+  const isDue = (one: string): boolean => needsVersion(one, wanted, isDowngrade)
   const voters = nodes.filter(({ member }) => member === 'voter').length
   const stepOn = (node: HostNode, from: string | undefined) => ({
     nodes: [node.name],
     reason: reasonOf(from, wanted),
     votersAfter: voters,
+    ...(isDowngrade && { goesBack: 'downgrade' as const }),
     ...(isMaster(node) ? { votersMeanwhile: voters - 1 } : {}),
   })
   const masters = nodes.filter(isMaster)
@@ -52,12 +77,16 @@ export function planUpgrade(
   const sparesFirst = workers.toSorted((one, other) => Number(!one.isInPool) - Number(!other.isInPool))
   const kubelets = [...masters, ...sparesFirst].flatMap((node): ConvertStep[] => {
     const { name, versions: [kubelet = version] = [] } = node
-    const from = [kubelet, version].find(isDue)
-    if (from === undefined && !unfinished.includes(name)) return []
+    const from = isDue(kubelet) ? kubelet : needsVersion(version, wanted) ? version : undefined
+    if (held.includes(name) || (from === undefined && !unfinished.includes(name))) return []
     const where = isMaster(node) ? `kubelet on master ${name}` : `node ${name}`
     return [{ action: 'upgrade-node', where, ...stepOn(node, from) }]
   })
-  return [...controlPlanes, ...kubelets]
+  const older = nodes.flatMap(({ name, versions: [kubelet = version] = [] }) =>
+    needsVersion(kubelet, wanted) ? name : [],
+  )
+  const first = kubelets.filter((step) => isDowngrade && !step.nodes.some((name) => older.includes(name)))
+  return [...first, ...controlPlanes, ...kubelets.filter((step) => !first.includes(step))]
 }
 
 /** The minor versions between the oldest control plane and `wanted`, such as `1.30`, and then `wanted`. Pure. */
@@ -69,16 +98,19 @@ export function upgradeRoute({ nodes, version }: Versioned, wanted: string): str
 }
 
 const reasonOf = (from: string | undefined, wanted: string): string =>
-  from ? `upgrade Kubernetes from ${from} to ${wanted}` : `its upgrade to Kubernetes ${wanted} is unfinished`
+  from
+    ? `${compareVersions(from, wanted) > 0 ? 'downgrade' : 'upgrade'} Kubernetes from ${from} to ${wanted}`
+    : `its change to Kubernetes ${wanted} is unfinished`
 
 /** What prevents these steps. */
-export function upgradeHostsProblems(cluster: Versioned, wanted: string): Problem[] {
+export function upgradeHostsProblems(cluster: Versioned, wanted: string, isDowngrade = false): Problem[] {
   const { nodes, version } = cluster
   const unready = nodes.filter(
     (node) => isMaster(node) && node.notReady && !node.unreachable && !node.stopped?.length,
   )
+  const running = [version, ...nodes.filter(isMaster).flatMap(versionsOf)]
   return [
-    ...versionProblems(wanted, [version, ...nodes.filter(isMaster).flatMap(versionsOf)]),
+    ...(isDowngrade ? patchDowngradeProblems : versionProblems)(wanted, running),
     ...stoppedProblems(nodes),
     ...unhealthyMemberProblems(nodes),
     ...skewProblems(cluster, wanted),
@@ -87,7 +119,7 @@ export function upgradeHostsProblems(cluster: Versioned, wanted: string): Proble
         severity: 'error',
         path: name,
         message: `${name} is not ready, and kubeadm needs the kubelet of every master: ${notReady}`,
-        remedy: `Check \`holdfast logs ${name} --component kubelet\`. If a new kubelet does not start, reinstall the previous one.`,
+        remedy: `Check \`holdfast logs ${name} --component kubelet\`. If a new kubelet does not start, run \`holdfast upgrade cluster --revert-kubelet ${name}\`.`,
       }),
     ),
   ]

@@ -23,14 +23,20 @@ export function upgradeProblems(
   // If all machines are stopped, their groups have the version.
   const source = inventory.machines.length > 0 ? inventory.machines : inventory.groups
   const running = source.flatMap(({ userData }) => (userData ? [userData.kubernetesVersion] : []))
-  const isLaterPatch = (one: string): boolean =>
-    minorOf(one) === minorOf(wanted) && compareVersions(one, wanted) > 0
-  const later = running.find(isLaterPatch)
+  return patchDowngradeProblems(wanted, running)
+}
+
+export const isLaterPatch = (one: string, wanted: string): boolean =>
+  minorOf(one) === minorOf(wanted) && compareVersions(one, wanted) > 0
+
+/** Like `versionProblems`, but an older patch release is only a warning. */
+export function patchDowngradeProblems(wanted: string, running: readonly string[]): Problem[] {
+  const later = running.find((one) => isLaterPatch(one, wanted))
   const message = `Kubernetes will be downgraded from ${later} to ${wanted}`
   return [
     ...versionProblems(
       wanted,
-      running.map((one) => (isLaterPatch(one) ? wanted : one)),
+      running.map((one) => (isLaterPatch(one, wanted) ? wanted : one)),
     ),
     ...(later ? [warning(path, message, `If that is unintended, use ${later}.`)] : []),
   ]
@@ -43,7 +49,10 @@ export function versionProblems(wanted: string, running: readonly string[]): Pro
   if (oldest === undefined || newest === undefined) return []
   if (compareVersions(wanted, newest) < 0) {
     const message = `Kubernetes cannot be downgraded from ${newest} to ${wanted}`
-    return [error(path, message, `Use ${newest} or a newer version.`)]
+    const back = isLaterPatch(newest, wanted)
+      ? ` To go back, run \`holdfast upgrade cluster --kubernetes-version ${wanted}\`.`
+      : ''
+    return [error(path, message + (back && ' implicitly'), `Use ${newest} or a newer version.${back}`)]
   }
   const [major, minor] = versionNumbers(oldest)
   if (versionNumbers(wanted)[1] <= minor + 1) return []

@@ -6,14 +6,14 @@ import { keepingLock, refuseLostLock, withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
 import { type Applied, type ApplyOptions, applyCluster } from './apply.ts'
 import { throwOnProblems } from './create.ts'
-import { type Plan, planCluster } from './plan.ts'
+import { type Plan, type PlanOptions, planCluster } from './plan.ts'
 import { writeDeclared } from './replace.ts'
 
 /** What a command prints about a change. */
 export type ShownChange = Pick<Applied, 'cluster' | 'steps' | 'quorum' | 'problems' | 'mayBeIncomplete'> &
   Partial<Pick<Applied, 'notes'>>
 
-export interface ChangeOptions extends ApplyOptions {
+export interface ChangeOptions extends ApplyOptions, Pick<PlanOptions, 'allowsDowngrade' | 'liftsHolds'> {
   /** If false, the change is only planned, and nothing is stored. */
   apply: boolean
   /** Whether etcd is backed up before the Kubernetes version changes. Default: true. */
@@ -33,7 +33,8 @@ export async function changeCluster(
   change: (declaration: Declaration) => Declaration,
   { apply, backsUp = true, beforeChange, ...options }: ChangeOptions,
 ): Promise<Applied> {
-  const { replace, maxUnavailable, roles, spreadsDns, onlyUpgrades, taints } = options
+  const { replace, maxUnavailable, roles, spreadsDns, onlyUpgrades, taints, allowsDowngrade, liftsHolds } =
+    options
   const asked = {
     change,
     replace,
@@ -42,6 +43,8 @@ export async function changeCluster(
     spreadsDns,
     onlyUpgrades,
     taints,
+    allowsDowngrade,
+    liftsHolds,
     keepsCharts: true,
   }
   if (!apply) {

@@ -6,7 +6,7 @@ import { observeHosts } from '../../control-plane/kubeadm/observe/hosts.ts'
 import { readInstallation } from '../../control-plane/kubeadm/observe/installation.ts'
 import { upgradeState } from '../../control-plane/kubeadm/plan/upgrade.ts'
 import { nodesIn } from '../../core/plan/convert.ts'
-import { planUpgrade, upgradeRoute } from '../../core/plan/upgrade-hosts.ts'
+import { hasLaterPatch, planUpgrade, upgradeRoute } from '../../core/plan/upgrade-hosts.ts'
 import { withVersion } from '../../spec/change.ts'
 import { compareVersions, minorOf, withoutV } from '../../spec/kubernetes-version.ts'
 import { backupNote } from '../backups/before-upgrade.ts'
@@ -93,7 +93,10 @@ async function unfinishedVersion({ cluster, observed }: Upgrading, wanted: strin
   if (!observed || compareVersions(minorOf(wanted), minorOf(observed.version)) <= 0) return []
   const { version } = observed
   if (upgradeRoute(observed, wanted)[0] === minorOf(version)) return []
-  const due = nodesIn(planUpgrade(observed, version, upgradeState(observed)), 'upgrade-node')
+  const due = nodesIn(
+    planUpgrade(observed, version, upgradeState(observed, version, { liftsHolds: true })),
+    'upgrade-node',
+  )
   const found = await mapLimit(due, hostsAtOnce, async (name) =>
     readInstallation(await cluster.cloud.host(name)),
   )
@@ -106,7 +109,10 @@ async function unfinishedVersion({ cluster, observed }: Upgrading, wanted: strin
 async function upgradeTo(upgrading: Upgrading, next: string, isLast: boolean): Promise<ShownChange> {
   const { operation, cluster, observed, options } = upgrading
   const { name } = cluster
-  await refuseUnsafeUpgrade(cluster, next, options)
+  const allowsDowngrade = isLast && options.allowsDowngrade
+  // An older patch release removes no API, and the check needs every apiserver.
+  const isDowngrade = allowsDowngrade && observed && hasLaterPatch(observed, next)
+  if (!isDowngrade) await refuseUnsafeUpgrade(cluster, next, options)
   const isKnown = isLast ? !options.installsKubeadm : next !== minorOf(next)
   const found = isKnown ? next : await provideKubeadm(upgrading, next, isLast)
   if (typeof found !== 'string') {
@@ -117,6 +123,8 @@ async function upgradeTo(upgrading: Upgrading, next: string, isLast: boolean): P
   }
   return changeCluster(operation, name, (declaration) => withVersion(declaration, found), {
     ...options,
+    allowsDowngrade,
+    liftsHolds: true,
     onlyUpgrades: !isLast || !isConvertible(found),
   })
 }

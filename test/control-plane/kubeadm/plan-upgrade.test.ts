@@ -29,6 +29,7 @@ interface Situation extends Shape {
   hosts?: Record<string, Record<string, string | undefined>>
   objects?: Record<string, object | undefined>
   etcdVersion?: string
+  request?: object
 }
 
 async function planWith({
@@ -36,6 +37,7 @@ async function planWith({
   objects = {},
   etcdVersion = '3.6.5',
   nodes = {},
+  request,
   ...shape
 }: Situation) {
   const commands: string[] = []
@@ -60,7 +62,7 @@ async function planWith({
     etcd: { members: [], statuses: [{ machine: { id: 'a' }, status: { version: etcdVersion } } as never] },
     ...shape,
   })
-  const { steps, problems } = await upgradePlan({ hostOf, api } as never, observed, to)
+  const { steps, problems } = await upgradePlan({ hostOf, api } as never, observed, to, request)
   // A control plane's step is in upper case.
   const names = steps.map(({ action, nodes: [name] }) =>
     action === 'upgrade-node' ? name : name.toUpperCase(),
@@ -313,6 +315,40 @@ test.each([
   )
 
   expect(skipped).toEqual(expected)
+})
+
+test('a reverted kubelet stays until an upgrade is requested, which can use the kept binary', async () => {
+  const situation = {
+    version: to,
+    nodes: Object.fromEntries([...'acd'].map((name) => [name, { versions: [to] }])),
+    facts: { b: { files: ['holdfast-kubelet-hold'] } },
+    ...onB({ apt: undefined, kept: `kubelet-${from}\nkubelet-${to}` }),
+  }
+
+  expect(await planWith(situation)).toMatchObject({
+    upgraded: '',
+    problems: expect.stringMatching(/^warning nodes.b: .*reverted/),
+  })
+  expect(await planWith({ ...situation, request: { liftsHolds: true } })).toMatchObject({
+    upgraded: 'b',
+    problems: '',
+  })
+})
+
+test('a requested patch downgrade keeps the newer kubeadm, and needs the older kubelet', async () => {
+  const later = '1.35.4'
+  const own = { kubeadm: `v${later}`, kubelet: `v${later}` }
+  const each = <T>(value: T) => Object.fromEntries([...'abcd'].map((name) => [name, value]))
+  const situation = { version: later, nodes: each({ versions: [later] }), hosts: each(own) }
+  const requested = { ...situation, request: { allowsDowngrade: true } }
+
+  const { upgraded, problems, commands } = await planWith(requested)
+  const byHand = await planWith({ ...requested, hosts: { ...each(own), b: { ...own, apt: undefined } } })
+
+  expect([upgraded, problems]).toEqual(['abcdA', expect.stringMatching(/^warning .* downgraded[^\n]*$/)])
+  expect(commands).toContainEqual(expect.stringMatching(/--allow-downgrades .* kubelet=1.35.2-/))
+  expect(byHand.problems).toMatch(/error packages: b has kubelet 1.35.4/)
+  expect((await planWith(situation)).upgraded).toBe('')
 })
 
 test('a node whose upgrade was interrupted is finished, although its kubelet is new', async () => {

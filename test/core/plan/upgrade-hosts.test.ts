@@ -1,6 +1,12 @@
 import { expect, test } from 'vitest'
 import { type HostNode, masterManifests, newNode } from '../../../src/core/plan/host-node.ts'
-import { planUpgrade, upgradeHostsProblems, upgradeRoute } from '../../../src/core/plan/upgrade-hosts.ts'
+import { planKubeletRevert } from '../../../src/core/plan/revert-kubelet.ts'
+import {
+  hasLaterPatch,
+  planUpgrade,
+  upgradeHostsProblems,
+  upgradeRoute,
+} from '../../../src/core/plan/upgrade-hosts.ts'
 
 const worker = (name: string, versions: string[], more: Partial<HostNode> = {}): HostNode => ({
   ...newNode({ name, address: '10.0.0.1' }),
@@ -80,4 +86,49 @@ test('every master has to work before the first one restarts', () => {
   const stopped = master('c', ['1.36.3'], { stopped: ['kube-scheduler'] })
 
   expect(codes([master('a', ['1.36.3']), stopped], '1.36.3', '1.37.3')).toEqual(['c'])
+})
+
+test('a patch downgrade takes the kubelets back first, and only on request', () => {
+  const nodes = [master('a', ['1.36.3', '1.36.3']), worker('c', ['1.36.3']), worker('d', ['1.35.9'])]
+
+  expect(named(nodes, '1.36.3', '1.36.1', { isDowngrade: true })).toBe('acAd')
+  expect(named(nodes, '1.36.3', '1.36.1')).toBe('')
+})
+
+test('a downgrade resumes, and also undoes an upgrade that stopped halfway', () => {
+  const [back, ahead] = [master('a', ['1.36.1', '1.36.1']), master('b', ['1.36.1', '1.36.3'])]
+  // Its new kubelet has never started.
+  const failed = worker('c', ['1.36.1'], { notReady: 'it stopped' })
+
+  expect(named([back, ahead], '1.36.1', '1.36.1', { isDowngrade: true })).toBe('B')
+  expect(named([back, ahead, failed], '1.36.3', '1.36.1', { isDowngrade: true, unfinished: ['c'] })).toBe(
+    'cAB',
+  )
+})
+
+test.each([
+  ['1.36.3', ['1.36.3', '1.36.3'], true],
+  ['1.36.1', ['1.36.1', '1.36.3'], true],
+  ['1.36.1', ['1.36.3', '1.36.1'], false],
+  ['1.36.3', ['1.36.3', '1.37.0'], false],
+  ['1.37.0', ['1.37.0', '1.37.0'], false],
+])(
+  'from %s, with a kubelet and apiserver at %j, 1.36.1 is a patch downgrade: %s',
+  (version, versions, is) => {
+    expect(hasLaterPatch({ nodes: [master('a', versions)], version }, '1.36.1')).toBe(is)
+  },
+)
+
+test('a revert needs the previous kubelet, a supported skew, and quorum', () => {
+  const [a, d] = [master('a', ['1.37.3', '1.37.3']), worker('d', ['1.36.3'], { notReady: 'it stopped' })]
+  const cluster = { nodes: [a, master('b', ['1.37.3'], { memberError: 'b is down' }), d], version: '1.37.3' }
+  const obstacles = (node: HostNode, from?: string, to = '1.37.3') =>
+    planKubeletRevert(cluster, node, from ? { from, to } : undefined).problems.map(({ path }) => path)
+
+  expect(obstacles(d, '1.36.3')).toEqual([])
+  expect(obstacles(a, '1.37.1')).toEqual([])
+  expect(obstacles(a, '1.36.3')).toEqual(['b'])
+  expect(obstacles(d)).toEqual(['nodes.d'])
+  expect(obstacles(d, '1.34.1', '1.35.2')).toEqual(['nodes.d'])
+  expect(obstacles(d, '1.33.1', '1.36.3')).toEqual(['nodes.d'])
 })

@@ -9,6 +9,7 @@ import { installations, type Repository } from './repository.ts'
 /** Two minor versions that conda-forge has, with the sandbox image that Debian's containerd wants. */
 const old = { kubernetes: '1.33.4', coredns: '1.12.0', pause: '3.6' }
 const next = { kubernetes: '1.34.3', coredns: '1.12.1', pause: '3.6' }
+const earlierPatch = { ...next, kubernetes: '1.34.0' }
 
 const { bed, install } = packagedBed('abc')
 const { host, run, start } = bed
@@ -19,14 +20,17 @@ let repository: Repository
 
 beforeAll(async () => {
   const [oldImages, nextImages] = [await bed.newFolder(), await bed.newFolder()]
+  const patchImages = await bed.newFolder()
   repository = await install({
     [old.kubernetes]: await writeOlderImages(old, bed.home.cache, oldImages),
     [next.kubernetes]: await writeOlderImages(next, bed.home.cache, nextImages),
+    [earlierPatch.kubernetes]: await writeOlderImages(earlierPatch, bed.home.cache, patchImages),
   })
   await Promise.all(
     bed.hosts.map(async (one) => {
       await importImages(one, oldImages, one === host('a') ? undefined : workerImages)
       await importImages(one, nextImages, /^(kube|coredns|etcd)/)
+      await importImages(one, patchImages, one === host('a') ? /^kube/ : /^kube-proxy/)
     }),
   )
   await kubeadmCluster(bed.hosts, { versions: { ...oldest, kubernetesVersion: old.kubernetes } })
@@ -39,6 +43,14 @@ const nodes = async (): Promise<string[]> =>
     .split('\n')
     .map((line) => line.split(/\s+/))
     .map(([, status, , , version]) => `${status} ${version}`)
+
+const apiserverVersion = async (): Promise<string> =>
+  JSON.parse(await kubectl(host('a'), 'get', '--raw=/version')).gitVersion
+
+const backedUpVersions = async (): Promise<string[]> =>
+  JSON.parse(await run(['backup', 'list', 'shop', '--output=json']))
+    .flatMap(({ manual, kubernetesVersion }) => (manual ? kubernetesVersion : []))
+    .sort()
 
 test('an upgrade that could not finish is refused, and nothing changes', async () => {
   const pinEtcd = (imageTag?: string) =>
@@ -86,6 +98,9 @@ test("a minor upgrade installs each kubelet after its drain, and keeps holds and
     .soft(plan.said.match(/\S+ on host-a keeps these edits.*/g))
     .toEqual([expect.stringMatching(/^kube-apiserver .*: --audit-log-path=-(\.|$)/)])
 
+  await bed.killAt([...upgrade, '--yes'], 'upgrade-node')
+  expect.soft(await apiserverVersion()).toBe(`v${next.kubernetes}`)
+  expect.soft(await nodes()).toEqual(Array(3).fill(`Ready v${old.kubernetes}`))
   await bed.killAt([...upgrade, '--yes'], 'restarting kubelet')
   console.log(await run([...upgrade, '--yes']))
 
@@ -114,6 +129,47 @@ test("a minor upgrade installs each kubelet after its drain, and keeps holds and
   expect.soft(await sh(host('a'), 'apt-mark showhold')).toBe('kubeadm\nkubectl\nkubelet\n')
   expect.soft(await sh(host('c'), 'apt-mark showhold')).toBe('kubeadm\nkubelet\n')
   expect.soft(await host('c').host.readFile('/etc/default/kubelet')).toBe(defaults)
+  expect.soft(await backedUpVersions()).toEqual([old.kubernetes])
   expect.soft(JSON.parse(await run([...upgrade, '--output=json'])).steps).toEqual([])
+  await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
+})
+
+test('a kubelet goes back without its package, and stays there until the next upgrade', async () => {
+  const revert = ['upgrade', 'cluster', 'shop', '--revert-kubelet=host-c', '--yes']
+  const upgraded = `Ready v${next.kubernetes}`
+  repository.withheld.add(`kubelet_${old.kubernetes}.deb`)
+
+  await bed.killAt(revert, 'restarting kubelet')
+  console.log(await run(revert))
+  const update = await start(['update', 'cluster', 'shop', '--yes'])
+
+  expect.soft(update.code, update.said).toBe(0)
+  expect.soft(update.said).toContain('host-c was reverted')
+  expect(await nodes()).toEqual([upgraded, upgraded, `Ready v${old.kubernetes}`])
+  expect
+    .soft(await host('c').host.readFile('/var/lib/kubelet/kubeadm-flags.env'))
+    .toContain('--container-runtime-endpoint')
+
+  await run([...upgrade, '--yes'])
+
+  expect(await nodes()).toEqual(Array(3).fill(upgraded))
+})
+
+test('a patch downgrade takes the kubelets back before the control plane', async () => {
+  const downgrade = [...upgrade.with(3, `--kubernetes-version=${earlierPatch.kubernetes}`), '--yes']
+  const version = `v${earlierPatch.kubernetes}`
+
+  await bed.killAt(downgrade, 'upgrade-control-plane')
+  expect.soft(await nodes()).toEqual(Array(3).fill(`Ready ${version}`))
+  expect.soft(await apiserverVersion()).toBe(`v${next.kubernetes}`)
+  console.log(await run(downgrade))
+
+  expect.soft(await apiserverVersion()).toBe(version)
+  expect
+    .soft(await kubectl(host('a'), '--namespace=kube-system', 'get', 'daemonset/kube-proxy', '--output=wide'))
+    .toContain(`kube-proxy:${version}`)
+  expect.soft(await backedUpVersions()).toContain(next.kubernetes)
+  expect.soft(await sh(host('a'), 'apt-mark showhold')).toBe('kubeadm\nkubectl\nkubelet\n')
+  expect.soft(JSON.parse(await run([...downgrade.slice(0, -1), '--output=json'])).steps).toEqual([])
   await run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])
 })

@@ -25,6 +25,9 @@ const apt = [
     '--no-remove',
     '--no-install-recommends',
     '--allow-change-held-packages',
+    '--allow-downgrades',
+    // After a revert, the binary is older than its package.
+    '--reinstall',
   ],
   // Keep local edits to /etc/default/kubelet.
   '--option=Dpkg::Options::=--force-confold',

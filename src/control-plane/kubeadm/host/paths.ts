@@ -138,6 +138,10 @@ export const manifestsIn = (files: ReadonlyMap<string, string>): Manifests =>
 export const upgradeFolder = 'holdfast-upgrade'
 /** The same for a master's control plane, which is upgraded in a step of its own. */
 export const controlPlaneUpgradeFolder = 'holdfast-upgrade-control-plane'
+/** Exists from the revert of a node's kubelet until `upgrade cluster` upgrades it again. */
+export const kubeletHold = 'holdfast-kubelet-hold'
+/** Copies of the kubelets that a node can return to, as `kubelet-VERSION`. */
+export const keptKubeletsFolder = `${stateFolder}/kubelets`
 
 /** Ends the name of a file that Holdfast replaced. systemd, sysctl and the shell ignore files with this ending. */
 export const replacedSuffix = '.before-holdfast'

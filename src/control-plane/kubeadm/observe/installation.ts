@@ -3,7 +3,7 @@ import type { KubeApi } from '../../../kube/api/api.ts'
 import type { ConfigMap } from '../../../kube/api/objects.ts'
 import { kubernetesFolder } from '../../../kube/kubeadm/paths.ts'
 import { listRepositories, type PackageManager } from '../host/packages.ts'
-import { ownFolder } from '../host/paths.ts'
+import { keptKubeletsFolder, ownFolder } from '../host/paths.ts'
 import { parsePrinted, printing } from '../host/read-files.ts'
 import { type KubeletConfig, parseKubeletConfig } from '../manifests/kubelet-config.ts'
 import { configMapPath } from './observe.ts'
@@ -25,6 +25,8 @@ export interface Installation {
   manager?: PackageManager | undefined
   /** Which of kubelet and kubectl came from packages. */
   packages: string[]
+  /** The versions of kubelet that Holdfast has kept a copy of. */
+  keptKubelets: string[]
   /** See `listRepositories`. */
   repositories: string[]
   /** Undefined if it is missing or invalid. */
@@ -48,6 +50,7 @@ for path in ${Object.values(kubeletFiles).join(' ')}; do file $path; done
 text own "$(ls ${ownFolder}/kubeadm 2>/dev/null)"
 text kubeadm "$(kubeadm version -o short 2>/dev/null)"
 text kubelet "$(kubelet --version 2>/dev/null)"
+text kept "$(ls ${keptKubeletsFolder} 2>/dev/null)"
 text kubectl "$(kubectl version --client 2>/dev/null)"
 programs=$(command -v kubelet; command -v kubectl)
 text apt "$(dpkg-query --search $(readlink -f $programs) $programs 2>/dev/null | cut -d : -f 1)"
@@ -89,6 +92,7 @@ function parseInstallation(output: string): Installation {
     programs: { kubeadm: versionOf('kubeadm'), kubelet: versionOf('kubelet'), kubectl: versionOf('kubectl') },
     manager,
     packages: ['kubelet', 'kubectl'].filter((name) => manager && lines(manager).includes(name)),
+    keptKubelets: lines('kept').flatMap((name) => /^kubelet-([\d.]+)$/.exec(name)?.[1] ?? []),
     repositories: lines('repositories'),
     config: parseKubeletConfig(printed.get(kubeletFiles.config)),
     instance: parseKubeletConfig(printed.get(kubeletFiles.instance)),

@@ -4,7 +4,9 @@ import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { type ConvertStep, nodesIn, upgradeActions } from '../../../core/plan/convert.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
 import {
+  hasLaterPatch,
   lostMemberProblems,
+  needsVersion,
   planUpgrade,
   skewProblems,
   type UpgradeState,
@@ -14,8 +16,9 @@ import { compareVersions } from '../../../core/plan/versions.ts'
 import type { Node } from '../../../kube/api/objects.ts'
 import { nodePath } from '../../../kube/kubeadm/nodes.ts'
 import { dataFolderIn } from '../../../kube/kubeadm/static-pod.ts'
+import type { PlanRequest } from '../../control-plane.ts'
 import { downloadPackages, type WantedPackages } from '../host/packages.ts'
-import { controlPlaneUpgradeFolder, upgradeFolder } from '../host/paths.ts'
+import { controlPlaneUpgradeFolder, kubeletHold, upgradeFolder } from '../host/paths.ts'
 import { hasUpgradePhases } from '../host/upgrade-command.ts'
 import type { KubeletConfig } from '../manifests/kubelet-config.ts'
 import { listImages } from '../manifests/read-manifests.ts'
@@ -39,6 +42,8 @@ export interface UpgradePlan {
   problems: Problem[]
 }
 
+type UpgradeRequest = Pick<PlanRequest, 'allowsDowngrade' | 'liftsHolds'>
+
 type Hosts = Pick<Access, 'hostOf' | 'api'>
 
 /**
@@ -49,9 +54,13 @@ export async function upgradePlan(
   hosts: Hosts,
   observed: ObservedCluster,
   version: string,
+  request: UpgradeRequest = {},
 ): Promise<UpgradePlan> {
-  const planned = planUpgrade(observed, version, upgradeState(observed))
-  if (planned.length === 0) return { steps: [], problems: skewProblems(observed) }
+  const state = upgradeState(observed, version, request)
+  const { held, isDowngrade } = state
+  const planned = planUpgrade(observed, version, state)
+  const holds = held.map(holdWarning)
+  if (planned.length === 0) return { steps: [], problems: [...skewProblems(observed), ...holds] }
   const lost = lostMemberProblems(observed, version)
   if (lost.length > 0) return { steps: [], problems: lost }
   const api = await hosts.api()
@@ -65,11 +74,12 @@ export async function upgradePlan(
     examineNode(hosts.hostOf(node.name, node.internalIp), node, observed, {
       version,
       shared: shared ?? {},
+      isDowngrade,
       isFirst: node.name === first,
       runtime: (await api.tryGet<Node>(nodePath(node.name)))?.status?.nodeInfo?.containerRuntimeVersion ?? '',
     }),
   )
-  const isBehind = compareVersions(observed.version, version) < 0
+  const isBehind = isDowngrade || compareVersions(observed.version, version) < 0
   const unable = isBehind ? [] : found.filter(({ lacking }) => lacking.length > 0)
   // No kubelet may get ahead of an apiserver.
   const waitsForMaster = unable.some(({ node }) => isMaster(node))
@@ -77,15 +87,16 @@ export async function upgradePlan(
     .filter((step) => !unable.some(({ node }) => step.nodes.includes(node.name)))
     .filter(({ action }) => !waitsForMaster || action === 'upgrade-control-plane')
   const upgraded = found.filter(({ node }) => steps.some((step) => step.nodes.includes(node.name)))
-  const warnings = unable.flatMap(({ lacking }) =>
-    lacking.map((one): Problem => ({ ...one, severity: 'warning' })),
-  )
+  const warnings = [
+    ...unable.flatMap(({ lacking }) => lacking.map((one): Problem => ({ ...one, severity: 'warning' }))),
+    ...holds,
+  ]
   if (steps.length === 0) return { steps, problems: warnings }
   const hasMasters = upgraded.some(({ node }) => isMaster(node))
   return {
     steps,
     problems: [
-      ...upgradeHostsProblems(observed, version),
+      ...upgradeHostsProblems(observed, version, isDowngrade),
       ...(upgraded.some(({ isOwn }) => isOwn) ? unsupported(version) : []),
       ...(shared ? [] : [noSharedConfig]),
       ...upgraded.flatMap(({ lacking, problems }) => [...lacking, ...problems]),
@@ -95,6 +106,13 @@ export async function upgradePlan(
     ],
   }
 }
+
+const holdWarning = (name: string): Problem =>
+  warning(
+    `nodes.${name}`,
+    `the kubelet on ${name} was reverted, and keeps its version`,
+    'To upgrade it again, run `holdfast upgrade cluster`.',
+  )
 
 const noSharedConfig = error(
   'kubelet-config',
@@ -118,8 +136,9 @@ async function examineNode(
     version,
     shared,
     isFirst,
+    isDowngrade,
     runtime,
-  }: { version: string; shared: KubeletConfig; isFirst: boolean; runtime: string },
+  }: { version: string; shared: KubeletConfig; isFirst: boolean; isDowngrade: boolean; runtime: string },
 ): Promise<ExaminedNode> {
   const { name, versions: [from = observed.version, ...controlPlane] = [] } = node
   const installation = await readInstallation(
@@ -127,8 +146,8 @@ async function examineNode(
     isMaster(node) ? dataFolderIn(observed.facts.get(name)?.pods ?? {}) : '',
   )
   const { isOwn } = installation
-  const lacking = isOwn ? [] : await missingBinaries(host, installation, version)
-  const canAsk = !isOwn && binaryProblems(name, installation, version).length === 0
+  const lacking = isOwn ? [] : await missingBinaries(host, installation, version, isDowngrade)
+  const canAsk = !isOwn && binaryProblems(name, installation, version, isDowngrade).length === 0
   // The `apply` preflight checks assume a control plane that has not started upgrading.
   const verb =
     isFirst && observed.version !== version && controlPlane.every((one) => one === observed.version)
@@ -165,9 +184,14 @@ function readinessProblems(node: HostNode, { programs }: Installation, version: 
   ]
 }
 
-async function missingBinaries(host: Host, installation: Installation, version: string): Promise<Problem[]> {
-  const problems = binaryProblems(host.name, installation, version)
-  const packages = outdatedPackages(installation, version)
+async function missingBinaries(
+  host: Host,
+  installation: Installation,
+  version: string,
+  isDowngrade: boolean,
+): Promise<Problem[]> {
+  const problems = binaryProblems(host.name, installation, version, isDowngrade)
+  const packages = outdatedPackages(installation, version, isDowngrade)
   const problem = problems.length === 0 && packages ? await downloadPackages(host, packages) : undefined
   if (!problem || !packages) return problems
   return [
@@ -197,22 +221,33 @@ async function nextEtcd(
   return /\d+\.\d+\.\d+/.exec(tag ?? '')?.[0]
 }
 
-/** The packages that Holdfast upgrades on a node, skipping those that are already new enough. Pure. */
+/** The packages that Holdfast upgrades on a node, skipping those whose version already fits. Pure. */
 export function outdatedPackages(
   { manager, packages, programs }: Installation,
   version: string,
+  isDowngrade = false,
 ): WantedPackages | undefined {
   const names = (['kubelet', 'kubectl'] as const).filter(
-    (name) => packages.includes(name) && compareVersions(programs[name] ?? '', version) < 0,
+    (name) => packages.includes(name) && needsVersion(programs[name] ?? '', version, isDowngrade),
   )
   return manager && names.length > 0 ? { manager, names, version } : undefined
 }
 
 /** Pure. */
-export function upgradeState({ facts }: Pick<ObservedCluster, 'facts'>): UpgradeState {
-  const having = (folder: string): string[] =>
-    [...facts].flatMap(([name, { files }]) =>
-      files.some((file) => file.startsWith(`${folder}/`)) ? name : [],
+export function upgradeState(
+  observed: ObservedCluster,
+  version: string,
+  { allowsDowngrade = false, liftsHolds = false }: UpgradeRequest = {},
+): Required<UpgradeState> {
+  const having = (path: string): string[] =>
+    [...observed.facts].flatMap(([name, { files }]) =>
+      files.some((file) => file === path || file.startsWith(`${path}/`)) ? name : [],
     )
-  return { unfinished: having(upgradeFolder), unfinishedMasters: having(controlPlaneUpgradeFolder) }
+  const held = having(kubeletHold)
+  return {
+    unfinished: [...having(upgradeFolder), ...held],
+    unfinishedMasters: having(controlPlaneUpgradeFolder),
+    held: liftsHolds ? [] : held,
+    isDowngrade: allowsDowngrade && hasLaterPatch(observed, version),
+  }
 }

@@ -1,5 +1,6 @@
 import { error, type Problem, warning } from '../../../base/errors.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
+import { needsVersion } from '../../../core/plan/upgrade-hosts.ts'
 import { compareVersions, etcdUpgradeError, minorOf } from '../../../core/plan/versions.ts'
 import type { EtcdView } from '../../../kube/etcd/view.ts'
 import { editCommand } from '../../../kube/kubeadm/cluster-configuration.ts'
@@ -18,14 +19,17 @@ export function unsupported(version: string): Problem[] {
 /** What an administrator has to install first, on a node whose Kubernetes Holdfast did not install. Pure. */
 export function binaryProblems(
   name: string,
-  { programs, manager, repositories }: Installation,
+  { programs, manager, repositories, keptKubelets }: Installation,
   version: string,
+  isDowngrade = false,
 ): Problem[] {
   const fits = (one = ''): boolean => minorOf(one) === minorOf(version) && compareVersions(one, version) >= 0
-  const willGet = (one = ''): boolean => !!manager && compareVersions(one, version) < 0
+  const hasKubelet = needsVersion(programs.kubelet ?? '', version, isDowngrade)
+    ? !!manager || keptKubelets.includes(version)
+    : fits(programs.kubelet)
   const wrong = [
     ...(fits(programs.kubeadm) ? [] : (['kubeadm'] as const)),
-    ...(fits(programs.kubelet) || willGet(programs.kubelet) ? [] : (['kubelet'] as const)),
+    ...(hasKubelet ? [] : (['kubelet'] as const)),
   ]
   if (wrong.length === 0) return []
   const present = wrong.map((program) => `${program} ${programs[program] ?? 'missing'}`).join(' and ')

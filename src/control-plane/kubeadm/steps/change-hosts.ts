@@ -10,6 +10,7 @@ import { certifyMasters, prepareMasters, prepareSpares, renewCertificates, start
 import { addMembers, compareData } from './members.ts'
 import { removeHosts } from './remove-host.ts'
 import { retireMasters } from './retire-master.ts'
+import { revertKubelets } from './revert-kubelet.ts'
 import { configureHosts, recordSettings } from './settings.ts'
 import { spreadDns } from './spread-dns.ts'
 import { configurePower, copyAgents, startAgents } from './start-agents.ts'
@@ -40,7 +41,8 @@ const steps: Record<
   'compare-members': compareData,
   'spread-dns': spreadDns,
   'upgrade-control-plane': upgradeControlPlanes,
-  'upgrade-node': upgradeNodes,
+  'upgrade-node': (context, nodes) =>
+    (context.goesBack === 'revert' ? revertKubelets : upgradeNodes)(context, nodes),
   'configure-host': configureHosts,
   'record-settings': recordSettings,
   'configure-kube-proxy': configureKubeProxy,
@@ -55,5 +57,7 @@ const steps: Record<
   'restore-hosts': restoreHosts,
 }
 
-export const changeHosts = (context: StepContext, { action, nodes, taints }: ChangeHosts): Promise<void> =>
-  steps[action]({ ...context, taints }, nodes)
+export const changeHosts = (
+  context: StepContext,
+  { action, nodes, taints, goesBack }: ChangeHosts,
+): Promise<void> => steps[action]({ ...context, taints, goesBack }, nodes)

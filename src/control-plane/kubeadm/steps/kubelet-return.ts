@@ -1,6 +1,6 @@
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import { untilClear } from '../../../base/until.ts'
-import { compareVersions } from '../../../core/plan/versions.ts'
+import { needsVersion } from '../../../core/plan/upgrade-hosts.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
 import type { Node } from '../../../kube/api/objects.ts'
 import { nodePath, whyNotReady } from '../../../kube/kubeadm/nodes.ts'
@@ -10,19 +10,24 @@ const returnTimeoutMs = 5 * 60_000
 const steadyMs = 20_000
 
 /** @throws HoldfastError `node-not-back`. */
-export async function untilBack({ api }: StepContext, name: string, version: string): Promise<void> {
+export async function untilBack(
+  { api, goesBack }: StepContext,
+  name: string,
+  version: string,
+): Promise<void> {
   const obstacle = async (): Promise<string | undefined> => {
     const node = await (await api()).get<Node>(nodePath(name))
     const runs = node.status?.nodeInfo?.kubeletVersion
-    return compareVersions(runs ?? '', version) >= 0 ? whyNotReady(node) : `its kubelet reports ${runs}`
+    return needsVersion(runs ?? '', version, !!goesBack) ? `its kubelet reports ${runs}` : whyNotReady(node)
   }
   const reason = await untilClear(() => obstacle().catch(messageOf), {
     timeoutMs: returnTimeoutMs,
     everyMs: 1_000,
   })
   if (reason === undefined) return
+  const back = goesBack ? '' : ` To go back, run \`holdfast upgrade cluster --revert-kubelet ${name} --yes\`.`
   throw new HoldfastError('node-not-back', `${name} is not ready with Kubernetes ${version}: ${reason}`, {
-    remedy: `Check \`holdfast logs ${name} --component kubelet\`, then rerun the command.`,
+    remedy: `Check \`holdfast logs ${name} --component kubelet\`, then rerun the command.${back}`,
   })
 }
 

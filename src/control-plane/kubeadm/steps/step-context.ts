@@ -5,7 +5,7 @@ import { retry } from '../../../base/until.ts'
 import type { Software } from '../../../clouds/software.ts'
 import type { Consent } from '../../../core/plan/consent.ts'
 import { type HostNode, modelAmong } from '../../../core/plan/host-node.ts'
-import type { DrainSettings } from '../../../core/steps.ts'
+import type { ChangeHosts, DrainSettings } from '../../../core/steps.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { StateStore } from '../../../state/store/store.ts'
@@ -20,6 +20,7 @@ export interface StepContext extends Access, Software<Host>, Consent {
   wanted: readonly string[]
   /** See `ChangeHosts`. */
   taints?: boolean | undefined
+  goesBack?: ChangeHosts['goesBack']
   agents: Agents
   store: StateStore
   drain: DrainSettings

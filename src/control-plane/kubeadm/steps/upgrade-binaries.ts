@@ -15,15 +15,21 @@ const importTimeoutMs = 15 * 60_000
 
 const holdsFile = inKubernetes(`${upgradeFolder}/held-packages`)
 
+const recordedHolds = async (host: Host): Promise<string[]> =>
+  (await readFiles(host, [holdsFile])).get(holdsFile)?.split('\n').filter(Boolean) ?? []
+
+/** An interrupted installation may have lifted them. */
+export const restorePackageHolds = async (host: Host): Promise<void> =>
+  holdPackages(host, await recordedHolds(host))
+
 export async function upgradePackages(
   context: StepContext,
   host: Host,
   wanted: WantedPackages | undefined,
 ): Promise<void> {
-  const before = (await readFiles(host, [holdsFile])).get(holdsFile)?.split('\n').filter(Boolean) ?? []
-  if (!wanted) return holdPackages(host, before)
+  if (!wanted) return restorePackageHolds(host)
   context.progress(`installing ${wanted.names.join(' and ')} with ${wanted.manager}`)
-  const held = [...new Set([...before, ...(await heldPackages(host, wanted.manager))])]
+  const held = [...new Set([...(await recordedHolds(host)), ...(await heldPackages(host, wanted.manager))])]
   await host.writeFile(holdsFile, held.join('\n'))
   await installPackages(host, wanted)
   await holdPackages(host, held)

@@ -1,5 +1,7 @@
+import { messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { forgetsReadiness, type HostNode, isMaster } from '../../../core/plan/host-node.ts'
+import { needsVersion } from '../../../core/plan/upgrade-hosts.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
 import type { ClusterConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
@@ -8,7 +10,7 @@ import { withoutV } from '../../../spec/kubernetes-version.ts'
 import type { KubeadmInput } from '../agent/master/kubeadm.ts'
 import { kubeadmAddons, readInstalled } from '../host/installed.ts'
 import { keepingProxy } from '../host/login-proxy.ts'
-import { controlPlaneUpgradeFolder, upgradeFolder } from '../host/paths.ts'
+import { controlPlaneUpgradeFolder, kubeletHold, upgradeFolder } from '../host/paths.ts'
 import { hasUpgradePhases, type UpgradePass, upgradeArguments } from '../host/upgrade-command.ts'
 import { handEditsIn } from '../manifests/hand-edits.ts'
 import { keepingPatch } from '../manifests/kubelet-config.ts'
@@ -22,6 +24,7 @@ import { drain, uncordonHosts } from './drain.ts'
 import { writeConfiguration } from './endpoint.ts'
 import { installAddons } from './install-addons.ts'
 import { keepingAddons, setAddonImages } from './keep-addons.ts'
+import { forgetKeptKubelet, installKeptKubelet, keepKubelet, noteUpgradedConfig } from './kept-kubelet.ts'
 import { keepingPodsReady } from './kubelet.ts'
 import { untilBack, untilSteady } from './kubelet-return.ts'
 import { pullImagesOn, pullWithEtcdFallback } from './pull-images.ts'
@@ -75,7 +78,7 @@ async function upgradeControlPlane(
   if (isFirst && configuration !== observed.configuration)
     await writeConfiguration(await context.api(), configuration)
   await writeEditPatches(host, pass, input, environmentOf(observed, node))
-  const upgrade = (): Promise<void> => runKubeadm(observed, one, pass, version)
+  const upgrade = (): Promise<void> => runKubeadm(context, observed, one, pass)
   await (hasUpgradePhases(version) ? upgrade() : keepingAddons(context.api, host, upgrade))
   await untilReady(context, host)
   // kubeadm has renewed the certificates.
@@ -98,9 +101,11 @@ async function upgradeNode(
     isMaster(node) && hasNewControlPlane(node, version) && installation.programs.kubeadm === version
   if (!isPrepared) await prepareNodes(context, observed, [node], configuration)
   await writeKubeletPatch(host, 'kubelet', installation)
+  await host.run(['rm', '-f', inKubernetes(kubeletHold)])
+  if (context.goesBack) await forgetKeptKubelet(host)
   if (installation.isOwn && !isPrepared) await copyBinaries(context, host, version, ['kubeadm', 'kubectl'])
   context.progress('upgrading its configuration')
-  await runKubeadm(observed, one, 'kubelet', version)
+  await runKubeadm(context, observed, one, 'kubelet')
 
   await upgradeKubelet(context, one, installation, version)
   await untilBack(context, node.name, version)
@@ -131,15 +136,21 @@ function environmentOf(
 }
 
 async function runKubeadm(
+  { cluster, warn }: StepContext,
   observed: ObservedCluster,
   { node, host }: ConnectedNode,
   pass: UpgradePass,
-  version: string,
 ): Promise<void> {
+  const version = cluster.spec.kubernetesVersion
+  const changesKubelet = pass !== 'control-plane'
+  const warnOfRevert = (error: unknown): void =>
+    warn(`The upgrade of the kubelet on ${node.name} may not be revertible: ${messageOf(error)}`)
+  if (changesKubelet) await keepKubelet(host, version).catch(warnOfRevert)
   await host.run(['kubeadm', ...upgradeArguments(pass, version), `--patches=${patchesOf(pass)}`], {
     env: environmentOf(observed, node),
     timeoutMs: upgradeTimeoutMs,
   })
+  if (changesKubelet) await noteUpgradedConfig(host, version).catch(warnOfRevert)
 }
 
 /** This file also shows that the pass is unfinished. */
@@ -213,12 +224,26 @@ async function upgradeKubelet(
   const restart = async (): Promise<void> => {
     if (installation.isOwn) await upgradeRuntime(context, host, version)
     if (installation.isOwn) await copyBinaries(context, host, version, ['kubelet'])
-    else await upgradePackages(context, host, outdatedPackages(installation, version))
+    else await installKubelet(context, host, installation, version)
     context.progress('restarting kubelet')
     await host.run(['sh', '-c', 'systemctl daemon-reload && systemctl restart kubelet'])
   }
   if (isDrained || !forgetsReadiness(node)) return restart()
   await inTurn(() => keepingPodsReady(context, one, restart))
+}
+
+/** On a node whose Kubernetes Holdfast did not install. */
+async function installKubelet(
+  context: StepContext,
+  host: Host,
+  installation: Installation,
+  version: string,
+): Promise<void> {
+  const { programs, keptKubelets } = installation
+  const isDowngrade = !!context.goesBack
+  await upgradePackages(context, host, outdatedPackages(installation, version, isDowngrade))
+  if (keptKubelets.includes(version) && needsVersion(programs.kubelet ?? '', version, isDowngrade))
+    await installKeptKubelet(host, version)
 }
 
 let lastTurn: Promise<unknown> = Promise.resolve()
