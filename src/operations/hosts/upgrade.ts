@@ -1,25 +1,24 @@
 import { kubernetes } from '../../base/constants.ts'
-import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { InvalidInputError } from '../../base/errors.ts'
 import { hostsAtOnce, mapLimit } from '../../base/pool.ts'
 import { isConvertible, isUntested, untestedMessage } from '../../control-plane/kubeadm/host/versions.ts'
 import { observeHosts } from '../../control-plane/kubeadm/observe/hosts.ts'
 import { readInstallation } from '../../control-plane/kubeadm/observe/installation.ts'
-import { unfinishedNodes } from '../../control-plane/kubeadm/plan/upgrade.ts'
+import { upgradeState } from '../../control-plane/kubeadm/plan/upgrade.ts'
 import { nodesIn } from '../../core/plan/convert.ts'
-import { planUpgrade, upgradeRoute } from '../../core/plan/upgrade-hosts.ts'
+import { hasLaterPatch, planUpgrade, upgradeRoute } from '../../core/plan/upgrade-hosts.ts'
 import { withVersion } from '../../spec/change.ts'
 import { compareVersions, minorOf, withoutV } from '../../spec/kubernetes-version.ts'
-import { takeBackups } from '../backups/backups.ts'
+import { backupNote } from '../backups/before-upgrade.ts'
 import { type ChangeOptions, changeCluster, type ShownChange } from '../cluster/change.ts'
 import { throwOnProblems } from '../cluster/create.ts'
 import { refuseUnsafeUpgrade } from '../cluster/upgrade-check.ts'
-import { type Cluster, type Operation, openCluster } from '../operation.ts'
+import { type Operation, openCluster } from '../operation.ts'
 import { type KubeadmRequest, provideKubeadm } from './provide-kubeadm.ts'
 
 export interface UpgradeOptions extends ChangeOptions {
   /** Accepts removed APIs that are in use, and an untested version. */
   force: boolean
-  backsUp: boolean
   installsKubeadm: boolean
 }
 
@@ -94,7 +93,10 @@ async function unfinishedVersion({ cluster, observed }: Upgrading, wanted: strin
   if (!observed || compareVersions(minorOf(wanted), minorOf(observed.version)) <= 0) return []
   const { version } = observed
   if (upgradeRoute(observed, wanted)[0] === minorOf(version)) return []
-  const due = nodesIn(planUpgrade(observed, version, unfinishedNodes(observed)), 'upgrade-node')
+  const due = nodesIn(
+    planUpgrade(observed, version, upgradeState(observed, version, { liftsHolds: true })),
+    'upgrade-node',
+  )
   const found = await mapLimit(due, hostsAtOnce, async (name) =>
     readInstallation(await cluster.cloud.host(name)),
   )
@@ -107,32 +109,22 @@ async function unfinishedVersion({ cluster, observed }: Upgrading, wanted: strin
 async function upgradeTo(upgrading: Upgrading, next: string, isLast: boolean): Promise<ShownChange> {
   const { operation, cluster, observed, options } = upgrading
   const { name } = cluster
-  await refuseUnsafeUpgrade(cluster, next, options)
-  const backsUp =
-    options.backsUp && !!observed && compareVersions(minorOf(observed.version), minorOf(next)) < 0
-  const notes = backsUp ? ['etcd is backed up first.'] : []
+  const allowsDowngrade = isLast && options.allowsDowngrade
+  // An older patch release removes no API, and the check needs every apiserver.
+  const isDowngrade = allowsDowngrade && observed && hasLaterPatch(observed, next)
+  if (!isDowngrade) await refuseUnsafeUpgrade(cluster, next, options)
   const isKnown = isLast ? !options.installsKubeadm : next !== minorOf(next)
   const found = isKnown ? next : await provideKubeadm(upgrading, next, isLast)
   if (typeof found !== 'string') {
     if (options.apply) throwOnProblems(found.problems, `${name} cannot be upgraded to ${next} yet`)
     const steps = observed ? planUpgrade(observed, next) : []
-    return { cluster: name, steps, quorum: [], problems: found.problems, notes: [...found.notes, ...notes] }
+    const notes = [...found.notes, ...(options.backsUp === false ? [] : [backupNote])]
+    return { cluster: name, steps, quorum: [], problems: found.problems, notes }
   }
-  const changed = await changeCluster(operation, name, (declaration) => withVersion(declaration, found), {
+  return changeCluster(operation, name, (declaration) => withVersion(declaration, found), {
     ...options,
+    allowsDowngrade,
+    liftsHolds: true,
     onlyUpgrades: !isLast || !isConvertible(found),
-    beforeChange: backsUp ? ({ declared }) => backUp(operation, declared) : undefined,
   })
-  return { ...changed, notes: options.apply ? changed.notes : [...changed.notes, ...notes] }
-}
-
-async function backUp(operation: Operation, cluster: Cluster): Promise<void> {
-  const [backup] = await takeBackups(operation, cluster, ['main']).catch((cause: unknown) => {
-    throw new HoldfastError(
-      'backup-not-taken',
-      `The upgrade has stopped, because etcd cannot be backed up. ${messageOf(cause)}`,
-      { remedy: 'To upgrade without a backup, add --no-backup.', cause },
-    )
-  })
-  operation.report({ type: 'note', message: `Backup ${backup?.id} has the data from before this upgrade.` })
 }

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { HostCommandError } from '../../../src/base/exec/host.ts'
+import { upgradeArguments } from '../../../src/control-plane/kubeadm/host/upgrade-command.ts'
 import { keepingPatch } from '../../../src/control-plane/kubeadm/manifests/kubelet-config.ts'
 import { kubeletFiles } from '../../../src/control-plane/kubeadm/observe/installation.ts'
 import { etcdImageTag, withEtcdImage } from '../../../src/control-plane/kubeadm/observe/next-configuration.ts'
@@ -28,6 +29,7 @@ interface Situation extends Shape {
   hosts?: Record<string, Record<string, string | undefined>>
   objects?: Record<string, object | undefined>
   etcdVersion?: string
+  request?: object
 }
 
 async function planWith({
@@ -35,6 +37,7 @@ async function planWith({
   objects = {},
   etcdVersion = '3.6.5',
   nodes = {},
+  request,
   ...shape
 }: Situation) {
   const commands: string[] = []
@@ -59,8 +62,12 @@ async function planWith({
     etcd: { members: [], statuses: [{ machine: { id: 'a' }, status: { version: etcdVersion } } as never] },
     ...shape,
   })
-  const { steps, problems } = await upgradePlan({ hostOf, api } as never, observed, to)
-  return { upgraded: steps.flatMap(({ nodes }) => nodes).join(''), problems: said(problems), commands }
+  const { steps, problems } = await upgradePlan({ hostOf, api } as never, observed, to, request)
+  // A control plane's step is in upper case.
+  const names = steps.map(({ action, nodes: [name] }) =>
+    action === 'upgrade-node' ? name : name.toUpperCase(),
+  )
+  return { upgraded: names.join(''), problems: said(problems), commands }
 }
 
 const onB = (own: Record<string, string | undefined>): Situation => ({ hosts: { b: own } })
@@ -263,7 +270,7 @@ const cases: [string, Situation, RegExp | undefined][] = [
 test.each(cases)('%s', async (_, situation, expected) => {
   const { upgraded, problems } = await planWith(situation)
 
-  expect(upgraded).toBe('abcd')
+  expect(upgraded).toBe('Aabcd')
   expect(problems).toMatch(expected ?? /^$/)
 })
 
@@ -285,6 +292,63 @@ test('once the cluster has the version, a node without the new kubeadm stays beh
     expect.stringMatching(/^warning packages: b has kubeadm[^\n]*$/),
   ])
   expect((await planWith({ version: to, hosts: { a: hosts.b } })).upgraded).toBe('')
+})
+
+test('while a master lacks the new kubeadm, other control planes continue, but no kubelet does', async () => {
+  const nodes = { a: { versions: [from, to] }, b: master, c: master }
+
+  const { upgraded } = await planWith({ version: to, nodes, hosts: { c: { kubeadm: `v${from}` } } })
+
+  expect(upgraded).toBe('B')
+})
+
+test.each([
+  ['1.30.3', '', 'kubelet-config', 'control-plane'],
+  ['1.31.4', '', 'kubeconfig,kubelet-config', 'control-plane'],
+  ['1.34.3', 'kubeconfig,post-upgrade', 'kubeconfig,kubelet-config,post-upgrade', 'control-plane'],
+])("kubeadm %s skips the other pass's phases, if it has them", (version, ...expected) => {
+  const skipped = (['first-control-plane', 'control-plane', 'kubelet'] as const).map((pass) =>
+    (/--skip-phases=(\S+)/.exec(upgradeArguments(pass, version).join(' '))?.[1] ?? '').replaceAll(
+      /^preflight,|,addon.*/g,
+      '',
+    ),
+  )
+
+  expect(skipped).toEqual(expected)
+})
+
+test('a reverted kubelet stays until an upgrade is requested, which can use the kept binary', async () => {
+  const situation = {
+    version: to,
+    nodes: Object.fromEntries([...'acd'].map((name) => [name, { versions: [to] }])),
+    facts: { b: { files: ['holdfast-kubelet-hold'] } },
+    ...onB({ apt: undefined, kept: `kubelet-${from}\nkubelet-${to}` }),
+  }
+
+  expect(await planWith(situation)).toMatchObject({
+    upgraded: '',
+    problems: expect.stringMatching(/^warning nodes.b: .*reverted/),
+  })
+  expect(await planWith({ ...situation, request: { liftsHolds: true } })).toMatchObject({
+    upgraded: 'b',
+    problems: '',
+  })
+})
+
+test('a requested patch downgrade keeps the newer kubeadm, and needs the older kubelet', async () => {
+  const later = '1.35.4'
+  const own = { kubeadm: `v${later}`, kubelet: `v${later}` }
+  const each = <T>(value: T) => Object.fromEntries([...'abcd'].map((name) => [name, value]))
+  const situation = { version: later, nodes: each({ versions: [later] }), hosts: each(own) }
+  const requested = { ...situation, request: { allowsDowngrade: true } }
+
+  const { upgraded, problems, commands } = await planWith(requested)
+  const byHand = await planWith({ ...requested, hosts: { ...each(own), b: { ...own, apt: undefined } } })
+
+  expect([upgraded, problems]).toEqual(['abcdA', expect.stringMatching(/^warning .* downgraded[^\n]*$/)])
+  expect(commands).toContainEqual(expect.stringMatching(/--allow-downgrades .* kubelet=1.35.2-/))
+  expect(byHand.problems).toMatch(/error packages: b has kubelet 1.35.4/)
+  expect((await planWith(situation)).upgraded).toBe('')
 })
 
 test('a node whose upgrade was interrupted is finished, although its kubelet is new', async () => {

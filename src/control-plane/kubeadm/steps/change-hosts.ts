@@ -10,12 +10,13 @@ import { certifyMasters, prepareMasters, prepareSpares, renewCertificates, start
 import { addMembers, compareData } from './members.ts'
 import { removeHosts } from './remove-host.ts'
 import { retireMasters } from './retire-master.ts'
+import { revertKubelets } from './revert-kubelet.ts'
 import { configureHosts, recordSettings } from './settings.ts'
 import { spreadDns } from './spread-dns.ts'
 import { configurePower, copyAgents, startAgents } from './start-agents.ts'
 import type { StepContext } from './step-context.ts'
 import { restoreEndpoint, restoreHosts, undoMasters } from './undo.ts'
-import { upgradeNodes } from './upgrade.ts'
+import { upgradeControlPlanes, upgradeNodes } from './upgrade.ts'
 
 /** Each step can be interrupted at any point and repeated. */
 const steps: Record<
@@ -39,7 +40,9 @@ const steps: Record<
   'check-balancer': checkBalancers,
   'compare-members': compareData,
   'spread-dns': spreadDns,
-  'upgrade-node': upgradeNodes,
+  'upgrade-control-plane': upgradeControlPlanes,
+  'upgrade-node': (context, nodes) =>
+    (context.goesBack === 'revert' ? revertKubelets : upgradeNodes)(context, nodes),
   'configure-host': configureHosts,
   'record-settings': recordSettings,
   'configure-kube-proxy': configureKubeProxy,
@@ -54,5 +57,7 @@ const steps: Record<
   'restore-hosts': restoreHosts,
 }
 
-export const changeHosts = (context: StepContext, { action, nodes, taints }: ChangeHosts): Promise<void> =>
-  steps[action]({ ...context, taints }, nodes)
+export const changeHosts = (
+  context: StepContext,
+  { action, nodes, taints, goesBack }: ChangeHosts,
+): Promise<void> => steps[action]({ ...context, taints, goesBack }, nodes)
