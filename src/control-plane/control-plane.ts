@@ -63,6 +63,10 @@ export interface PlanRequest {
   replace?: Replacements
   /** On existing hosts: how many workers are upgraded in parallel. Default: 1. */
   maxUnavailable?: MaxUnavailable
+  /** On existing hosts: goes back to the spec's patch release. Otherwise a cluster may be newer than its spec. */
+  allowsDowngrade?: boolean | undefined
+  /** On existing hosts: also upgrades kubelets that were reverted. */
+  liftsHolds?: boolean | undefined
   /** On existing hosts: whether the plan keeps the roles that a failover has assigned. Default: `current`. */
   roles?: 'current' | 'declared'
   /** On existing hosts: also evicts a CoreDNS pod if all are on one node. */

@@ -30,6 +30,7 @@ export function guardSteps(
   }
   const guard = openGuard(operation, {
     ...change,
+    isRepair: change.isRepair || steps.some((step) => 'goesBack' in step && step.goesBack),
     cluster: () => cluster,
     steps: steps.map(stepId),
     releases: steps.filter(isChartStep).map(({ namespace, release }) => `${namespace}/${release}`),

@@ -32,7 +32,9 @@ function wayBack(cluster: string, { action, takes }: LastStep): string {
   const revert = `revert the spec with \`holdfast edit cluster ${cluster}\``
   if (action === 'reboot-host')
     return `To go back, undo the patch with \`holdfast host reboot ${takes.join(' ')} --cluster ${cluster} --if-needed --patch COMMAND --yes\`.`
-  if (action.startsWith('upgrade-') && action !== 'upgrade-chart')
+  if (action === 'upgrade-node')
+    return `To go back, run \`holdfast upgrade cluster ${cluster} --revert-kubelet ${takes[0]} --yes\`.`
+  if (action === 'upgrade-control-plane')
     return `To go back to the previous patch release, run \`holdfast upgrade cluster ${cluster} --kubernetes-version VERSION --yes\`.`
   if (action === 'replace-machine')
     return `To go back, ${revert}, and run \`holdfast rolling-update cluster ${cluster} --yes\`.`

@@ -11,6 +11,7 @@ import { keys } from '../../state/store/keys.ts'
 import type { HeldLock } from '../../state/store/lock.ts'
 import { type StateStore, StoreConflictError } from '../../state/store/store.ts'
 import { backUpAfter } from '../backups/backups.ts'
+import { backUpBeforeUpgrade } from '../backups/before-upgrade.ts'
 import { backupsOf, pruneBackups } from '../backups/store.ts'
 import { guardSteps } from '../baseline/for-plan.ts'
 import { journalled } from '../journal.ts'
@@ -82,6 +83,9 @@ export async function applyCluster(
       refuseLosses(operation, plan.problems)
       for (const { message } of new Set([...plan.problems.filter(isAboutData), ...plan.disruptions]))
         warn(operation.report, message)
+      // A change has taken its backup before it stored the spec, and a restore has just come from one.
+      if (!options.former && !options.keepsDestination)
+        await backUpBeforeUpgrade(operation, plan, options.drain?.cloudOnly)
       try {
         const mayBeIncomplete = await applyPlan(operation, plan, lock, options)
         // Masters with an older agent could not read encrypted Secrets.

@@ -3,6 +3,7 @@ import { kubeletHold } from '../../control-plane/kubeadm/host/paths.ts'
 import { readKeptKubelet } from '../../control-plane/kubeadm/steps/kept-kubelet.ts'
 import { simulateQuorum } from '../../core/plan/quorum-line.ts'
 import { planKubeletRevert } from '../../core/plan/revert-kubelet.ts'
+import { guardSteps } from '../baseline/for-plan.ts'
 import { actOn } from '../cluster/act.ts'
 import type { ChangeOptions, ShownChange } from '../cluster/change.ts'
 import { throwOnProblems } from '../cluster/create.ts'
@@ -27,10 +28,14 @@ export async function revertKubelet(
     const cluster = await openCluster(operation, name)
     const shown = await plan(operation, cluster, node)
     throwOnProblems(shown.problems, `The kubelet on ${node} cannot be reverted`)
-    const at = { operation, cluster, drain: { ...drain, stop: operation.stop } }
+    const { guard, ...settings } = guardSteps(operation, cluster, shown.steps, { drain })
+    const at = { operation, cluster, ...settings }
     await journalled(operation.store, name, 'update', async (journal) => {
       await journal.planned(shown.steps)
-      await runSteps(operation, shown.steps, (step, progress) => actOn(at, step, progress), { journal })
+      await runSteps(operation, shown.steps, (step, progress) => actOn(at, step, progress), {
+        journal,
+        guard,
+      })
     })
     return shown
   })

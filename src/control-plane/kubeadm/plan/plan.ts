@@ -62,8 +62,8 @@ export function listSteps(declaration: Declaration<CurrentHost>, input: PlanInpu
   const voters = changes.at(-1)?.votersAfter ?? votersBefore
   // A drain can stall a worker's upgrade, so spares go first unless the masters still change afterwards.
   const pool = poolAmong(cluster.spec.hosts ?? []).map(({ name }) => name)
-  const isDeferred = ({ nodes }: ConvertStep): boolean =>
-    membership.length + settings.last.length === 0 && !nodes.some((name) => pool.includes(name))
+  const isDeferred = ({ nodes, goesBack }: ConvertStep): boolean =>
+    membership.length + settings.last.length === 0 && !goesBack && !nodes.some((name) => pool.includes(name))
   return [
     ...first,
     ...settings.beforeUpgrade,
@@ -103,14 +103,14 @@ export async function planKubeadm(
   const { observed } = observation
   const replan = () => planKubeadm(planner, declared, request, false)
   // Examining the nodes for an upgrade is too slow to do twice.
-  if (observed?.skipped?.size && planUpgrade(observed, version, []).length > 0) return replan()
+  if (observed?.skipped?.size && planUpgrade(observed, version).length > 0) return replan()
   const declaration =
     observed && roles === 'current'
       ? withHosts(declared, withCurrentRoles(hosts, observed.nodes))
       : assumeCurrent(declared)
   const { cluster } = declaration
   const upgrade = observed
-    ? await upgradePlan(access(cluster), observed, version)
+    ? await upgradePlan(access(cluster), observed, version, request)
     : { steps: [], problems: [] }
   const masters = masterNames(cluster.spec.hosts)
   const hasFailedOver = mastersAmong(hosts).some(({ name }) => !masters.includes(name))

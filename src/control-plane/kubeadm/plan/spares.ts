@@ -66,7 +66,14 @@ export function planSpares(
   current: readonly string[],
   votersAfter: number,
 ): ConvertStep[] {
-  const changed = nodesIn(steps, 'configure-host', 'upgrade-node', 'certify-masters', 'retire-master')
+  const changed = nodesIn(
+    steps,
+    'configure-host',
+    'upgrade-control-plane',
+    'upgrade-node',
+    'certify-masters',
+    'retire-master',
+  )
   const changesMasters = masterNames(cluster.spec.hosts).some((name) => changed.includes(name))
   const outdated = reachableHosts(cluster, observation)
     // A key rotation updates its spares itself.
