@@ -138,7 +138,7 @@ function nextStep(plan: ShownPlan, options: CommonOptions, state: PlanState): st
   // Something missing on this host is not an error in the spec.
   if (errors.every(({ path }) => path.startsWith('host.')))
     return `Fix the errors above on this machine, then apply the plan with ${apply}.`
-  if (errors.some(({ path }) => /^(nodes\.|kubeadm-config|kubelet-config|packages)/.test(path)))
+  if (errors.some(({ path }) => /^(applications|nodes\.|kubeadm-config|kubelet-config|packages)/.test(path)))
     return `Fix the errors above, then apply the plan with ${apply}.`
   return [
     'Fix the errors above first:',

@@ -54,8 +54,19 @@ export interface Machines {
   host(machineId: string): Promise<Host>
   /** The command line that runs `command` on the machine as root, in the user's terminal. */
   terminal(machineId: string, command: readonly string[]): Promise<[string, ...string[]]>
+  /** Undefined if the cloud has no machine types. @param type undefined for the default one */
+  machineType?(declaration: Declaration, type: string | undefined): Promise<MachineType>
   /** A machine's console output; undefined if the cloud does not record it. */
   console?(machineId: string): Promise<string | undefined>
+}
+
+export interface MachineType {
+  name: string
+  /** As in the label `kubernetes.io/arch`. */
+  architecture: string
+  cpus: number
+  memoryBytes: number
+  hasGpus: boolean
 }
 
 export interface FaultSupport {

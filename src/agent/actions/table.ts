@@ -190,7 +190,7 @@ export const maintenanceActions = {
     undo: 'Old data is kept on the volume',
   },
   'remove-dead-nodes': {
-    does: "delete a machine's Node, pods, attachments and records",
+    does: "delete a machine's Node, pods, attachments and records, and give its replacement your labels and taints",
     only: 'seats',
     trigger: 'The cloud confirms that the machine is gone',
     limit: 'Once per machine',

@@ -1,7 +1,8 @@
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { fromKubeconfig, isKubeReason } from '../../kube/api/api.ts'
-import type { Node, Taint } from '../../kube/api/objects.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import type { MasterFacts } from '../../kube/config/kubeadm-config.ts'
+import { parseTaint } from '../../kube/succession/user-settings.ts'
 import { gate } from '../actions/gate.ts'
 import { command } from '../command.ts'
 import { type AgentContext, kubeletConf } from '../context.ts'
@@ -88,9 +89,3 @@ export const newNode = ({ nodeName, zone, nodeLabels, taints, providerId }: Mast
   },
   spec: { taints: taints.map(parseTaint), ...(providerId ? { providerID: providerId } : {}) },
 })
-
-function parseTaint(text: string): Taint {
-  const [pair = '', effect = ''] = text.split(':')
-  const [key = '', value] = pair.split('=')
-  return { key, effect: effect as Taint['effect'], ...(value ? { value } : {}) }
-}

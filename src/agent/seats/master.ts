@@ -60,6 +60,7 @@ import {
   waitForNetwork,
 } from './node/first-contact.ts'
 import { beforeTermination } from './node/leave.ts'
+import { markDeclared } from './node/mark-declared.ts'
 import { seedNodeIfStuck } from './node/seed-node.ts'
 import { withSettings } from './own-settings.ts'
 
@@ -169,6 +170,7 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
     )
   void seedNodeIfStuck(context, ownNode)
   void keepRegistered(context, declaredNode(context, nodes))
+  void markDeclared(context, api, nodes)
   void keepLabel(context, api, ownNode)
   void waitForTurn(context, () => isReady(ownNode()))
     .then(() => keepTrying(context, 'controllers', startControllers))

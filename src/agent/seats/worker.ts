@@ -18,6 +18,7 @@ import { ownToken, type WorkerJoin } from './duties/join-tokens.ts'
 import { closeKubeletConfig, kubeadm, kubeletPem } from './kubernetes.ts'
 import { drainSelf } from './node/drain-self.ts'
 import { beforeTermination } from './node/leave.ts'
+import { markDeclared } from './node/mark-declared.ts'
 import { rejoinWhenExpired } from './node/rejoin.ts'
 
 const joinConfig = '/etc/holdfast/kubeadm-join.yaml'
@@ -48,8 +49,9 @@ export async function runWorker(context: AgentContext): Promise<void> {
     }
   }
   await publishEvents([toKubernetes(ownApi(kubeletConf), context.identity.machineId)])
-  const { nodes } = keepOwnNode(context, kubeletConf)
+  const { api, nodes } = keepOwnNode(context, kubeletConf)
   void keepRegistered(context, declaredNode(context, nodes))
+  void markDeclared(context, api, nodes)
   void rejoinWhenExpired(context)
   void keepExpiryLabel(kubeletConf, context.identity.machineId)
 }

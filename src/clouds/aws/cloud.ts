@@ -36,6 +36,7 @@ import { disassociateZones } from './hosted-zone.ts'
 import { consoleOf, machineAccess, terminate } from './instances.ts'
 import { type LaunchZones, openLaunchZones } from './launch-zones.ts'
 import { deleteLeftoversOfServices, untilFree } from './leftovers.ts'
+import { describeMachineType } from './machine-type.ts'
 import { observeCluster } from './observe.ts'
 import { missingPackages } from './packages.ts'
 import type { StorePlace } from './stack/roles.ts'
@@ -190,6 +191,7 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
         inventory.endpoint && (await machineSubnets(apiOf(declaration), ownerOf(declaration.cluster)))
       return placeWorkers(steps, { ...facts, deployedZones: [...(subnets?.keys() ?? [])] })
     },
+    machineType: (declaration, type) => describeMachineType(apiOf(declaration), type),
     async planDeletion(cluster, steps) {
       if (!store) return []
       const { api, declaration, owner } = await known(cluster)

@@ -1,3 +1,4 @@
+import { emptiestZone } from '../../core/plan/zones.ts'
 import type { BalancerTarget } from '../../kube/balancer/render.ts'
 import type { Death, LocalCluster, LocalGroup, LocalMachine } from './types.ts'
 
@@ -140,11 +141,6 @@ function surplusOf(group: LocalGroup, machines: readonly ObservedMachine[]): [id
   return lastNeededFirst
     .slice(0, Math.max(0, kept.length - group.size))
     .map(({ id }) => [id, { action: 'terminate-machine', machine: id, reason }])
-}
-
-function emptiestZone(zones: readonly string[], taken: readonly string[]): string | undefined {
-  const count = (zone: string) => taken.filter((other) => other === zone).length
-  return [...zones].sort((one, other) => count(one) - count(other))[0]
 }
 
 function wantedTargets(machines: readonly ObservedMachine[]): BalancerTarget[] {

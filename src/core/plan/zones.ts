@@ -15,6 +15,12 @@ export const zonalClaimsOf = ({ claims = [] }: Pick<Inventory, 'claims'>): Zonal
 export const countIn = (items: readonly { zone: string }[], zone: string): number =>
   items.filter((one) => one.zone === zone).length
 
+/** Where a group starts its next machine, unless a plan chooses the zone. */
+export function emptiestZone(zones: readonly string[], taken: readonly string[]): string | undefined {
+  const count = (zone: string) => taken.filter((other) => other === zone).length
+  return [...zones].sort((one, other) => count(one) - count(other))[0]
+}
+
 /** The claims that no pod can use. Without workers, the masters run the applications. */
 export function strandedClaims(
   claims: readonly ZonalClaim[],

@@ -11,18 +11,18 @@ export interface NodeSettings {
   taints: Taint[]
 }
 
-export const formerNodeFormat: Format<NodeSettings> = jsonFormat(
-  object<NodeSettings>({
-    labels: mapOf(string),
-    taints: listOf(
-      object<Omit<Taint, 'timeAdded'>>({
-        key: string,
-        value: optional(string),
-        effect: oneOf('NoExecute', 'NoSchedule', 'PreferNoSchedule'),
-      }),
-    ),
-  }),
-)
+export const nodeSettingsFields = {
+  labels: mapOf(string),
+  taints: listOf(
+    object<Omit<Taint, 'timeAdded'>>({
+      key: string,
+      value: optional(string),
+      effect: oneOf('NoExecute', 'NoSchedule', 'PreferNoSchedule'),
+    }),
+  ),
+}
+
+export const formerNodeFormat: Format<NodeSettings> = jsonFormat(object<NodeSettings>(nodeSettingsFields))
 
 const configMaps = '/api/v1/namespaces/kube-system/configmaps'
 const name = 'holdfast-former-nodes'

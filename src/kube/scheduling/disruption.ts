@@ -20,7 +20,7 @@ const isMovable = ({ owner }: Replica): boolean => !['DaemonSet', 'Node'].includ
 const isApplication = ({ namespace }: Pick<Replica, 'namespace'>): boolean => namespace !== 'kube-system'
 
 /** @returns why `count` of these pods may not start once they have left these nodes, or undefined if they would */
-function placer(snapshot: Snapshot, nodes: readonly string[]) {
+export function placer(snapshot: Snapshot, nodes: readonly string[]) {
   // An evicted pod is deleted, as after fencing.
   const loss: Loss = { snapshot, kind: 'node', lost: new Set(nodes), isFenced: true }
   const schedule = schedulerFor(loss, () => false)

@@ -25,6 +25,13 @@ const isIgnored = (pod: Replica): boolean => smokeTestLabel in pod.labels || isC
 export const isDns = ({ namespace, pods }: Workload): boolean =>
   namespace === 'kube-system' && pods.some(({ labels }) => labels['k8s-app'] === 'kube-dns')
 
+/** The value of `holdfast.dev/accept-outage` that applies to it. */
+export const annotationOf = (
+  { controller, pods, namespace }: Workload,
+  { namespaces }: Snapshot,
+): string | undefined =>
+  controller?.accepts ?? pods.find((pod) => pod.accepts)?.accepts ?? namespaces.get(namespace)?.accepts
+
 /** The ready replicas without which it does not work: one, or a majority. */
 export function quorumOf({ kind, name, controller, pods }: Workload): number {
   const [pod] = pods

@@ -25,6 +25,7 @@ import type { ActOnChart } from '../charts/act.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { changeIfPresent } from '../records.ts'
 import { withEtcdMembers } from './etcd.ts'
+import { finishHandOver, handOver } from './hand-over.ts'
 import { untilQuorumWithout } from './health.ts'
 import { isUnknown, machinesThatBlockChecks, refuseNewLosses } from './losses.ts'
 import { moveWorker } from './move-worker.ts'
@@ -52,10 +53,12 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
   if (step.action === 'set-group') await removeExcessWorkers(at, step, progress)
   if (step.action === 'terminate-machine') {
     const { machine, spread } = step
-    await vacate(at, machine, progress)
+    await vacate(at, machine, progress, { isReplaced: spread !== undefined })
     if (spread && !at.drain?.cloudOnly) {
-      const terminate = (): Promise<void> =>
-        cluster.provider.apply(cluster.name, step, operation.report, at.drain)
+      const terminate = async (): Promise<void> => {
+        await cluster.provider.apply(cluster.name, step, operation.report, at.drain)
+        await finishHandOver(at, machine, progress)
+      }
       return moveWorker(at, { machine, spread }, terminate, progress)
     }
   }
@@ -120,7 +123,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
   const health = at.lastHealth?.()
   const { problem, isDown } = health?.machines.find(({ id }) => id === step.machine) ?? {}
   const obstacle = health && whyNoDrain(health)
-  await vacate(at, step.machine, progress, obstacle === undefined)
+  await vacate(at, step.machine, progress, { canDrain: obstacle === undefined, isReplaced: true })
   if (obstacle !== undefined && !at.drain?.cloudOnly)
     warn(operation.report, `${step.machine} was not drained because ${obstacle}`)
   if (role === 'master') {
@@ -133,12 +136,13 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
       })
   }
   progress('shutting down the machine')
-  return cluster.provider.apply(
+  await cluster.provider.apply(
     cluster.name,
     { ...words, action: 'terminate-machine' },
     operation.report,
     at.drain,
   )
+  if (obstacle === undefined && !at.drain?.cloudOnly) await finishHandOver(at, step.machine, progress)
 }
 
 /** Drains and terminates the excess workers before their group shrinks. */
@@ -175,10 +179,15 @@ async function vacateGroups(at: Subject, step: PlanStep, progress: Progress): Pr
 }
 
 /**
- * Drains a machine that is about to be terminated. It checks for data before that, because pods show where some data
- * is, and afterwards, because a drain can take minutes.
+ * Drains a machine that is about to be terminated, and hands over its labels and taints. It checks for data before the
+ * drain, because pods show where some data is, and afterwards, because a drain can take minutes.
  */
-async function vacate(at: Subject, machine: string, progress: Progress, canDrain = true): Promise<void> {
+async function vacate(
+  at: Subject,
+  machine: string,
+  progress: Progress,
+  { canDrain = true, isReplaced = false } = {},
+): Promise<void> {
   const { operation, cluster, drain: settings, broken = [] } = at
   const { endpoint, machines } = await cluster.cloud.observe(cluster.name)
   const blocking = machinesThatBlockChecks(at.lastHealth?.())
@@ -186,13 +195,19 @@ async function vacate(at: Subject, machine: string, progress: Progress, canDrain
   const leaving = machines.filter(({ id }) => id === machine)
   const check = (): Promise<void> => refuseNewLosses(operation, cluster, leaving, { isExcused, progress })
   await check()
-  // The pods of a cluster's only machine have nowhere to go.
-  if (!canDrain || settings?.cloudOnly || !endpoint || machines.length < 2) return
+  if (!canDrain || !endpoint) return
   const isBroken = broken.includes(machine)
-  await withAdminApi(cluster, (api) => drainNode(api, machine, { ...settings, isBroken, progress }), {
-    timeoutMs: admissionTimeoutMs,
-  })
-  await check()
+  const isRequired = !isBroken && !settings?.cloudOnly
+  const labels = leaving[0] && handOver(at, leaving[0], { isReplaced, isRequired })
+  // The pods of a cluster's only machine have nowhere to go.
+  if (!settings?.cloudOnly && machines.length > 1) {
+    await labels?.beforeDrain()
+    await withAdminApi(cluster, (api) => drainNode(api, machine, { ...settings, isBroken, progress }), {
+      timeoutMs: admissionTimeoutMs,
+    })
+    await check()
+  }
+  await labels?.beforeTermination()
 }
 
 /** Uses compare-and-swap, because the seat's master writes to the record too. */

@@ -16,6 +16,7 @@ import type { PlannedCharts } from '../charts/plan.ts'
 import { type Cluster, type Operation, openCluster } from '../operation.ts'
 import { planSettings, type SettingsPlan } from '../settings/records.ts'
 import { findLosses, isUnknown, lossProblems, machinesThatBlockChecks } from './losses.ts'
+import { predictReplacements } from './predict.ts'
 
 /** The steps of a change, and problems that prevent it. */
 export interface Plan {
@@ -110,9 +111,17 @@ export async function planCluster(
       )
   // The machines' health decides which of them go, and which can be checked.
   const needsHealth = lossesAmong(losses).length > 0 || steps.some((step) => 'removes' in step)
-  if (errorsOnly && !stepsOnly && needsHealth && !operation.deletesData)
-    return planCluster(operation, cluster, { ...options, errorsOnly: false })
-  const disruptions = errorsOnly ? lossesAmong(machines.losses ?? []) : (machines.losses ?? [])
+  const planFully = (): Promise<Plan> => planCluster(operation, cluster, { ...options, errorsOnly: false })
+  if (errorsOnly && !stepsOnly && needsHealth && !operation.deletesData) return planFully()
+  const predicted =
+    stepsOnly || !replace
+      ? { problems: [], notes: [] }
+      : await predictReplacements(operation, declared, { declaration, inventory, steps, health })
+  // An unhealthy machine is replaced whatever that does to its pods.
+  if (errorsOnly && predicted.problems.some(({ severity }) => severity === 'error')) return planFully()
+  const disruptions = errorsOnly
+    ? lossesAmong(machines.losses ?? [])
+    : [...(machines.losses ?? []), ...predicted.problems]
   const { spec } = declaration.cluster
   const startsAgents = !isCreated || steps.some(({ action }) => action === 'start-agent')
   return {
@@ -135,7 +144,10 @@ export async function planCluster(
       ...disruptions,
     ],
     disruptions,
-    notes: startsAgents && spec.recycleBin ? [`The recycle bin ${describeRecycleBin(spec)}.`] : [],
+    notes: [
+      ...(startsAgents && spec.recycleBin ? [`The recycle bin ${describeRecycleBin(spec)}.`] : []),
+      ...predicted.notes,
+    ],
     outdated: outdated.filter(({ machine }) => !replaced.has(machine.id)),
     roll: beginRoll(steps, inventory, health, {
       outdated: replace && !replace.machines ? outdated.map(({ machine }) => machine.id) : [],

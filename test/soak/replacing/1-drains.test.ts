@@ -132,7 +132,7 @@ test('a drain ends with pods that come back, have a finalizer or are large', asy
   const [worker = ''] = await idsOf('node')
   const labels = { app: 'everywhere' }
   await ensure(target, '/apis/apps/v1/namespaces/drained/deployments', {
-    metadata: { name: 'everywhere' },
+    metadata: { name: 'everywhere', annotations: { 'holdfast.dev/accept-outage': 'any' } },
     spec: { selector: { matchLabels: labels }, template: { metadata: { labels }, spec: specOn(worker) } },
   })
   await Promise.all([

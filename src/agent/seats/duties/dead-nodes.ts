@@ -15,16 +15,14 @@ const rememberMs = 10 * 60_000
 /**
  * Deletes the nodes of terminated machines, and has the workloads process release their pods and volumes. A failure
  * blocks no other node or step: the pods of a node that a webhook protects still start elsewhere.
+ * @param beforeDelete reads what it needs from a Node. If it fails, the Node stays until the next round.
  * @returns the work of one round. It throws an Error with every reason.
  * @action remove-dead-nodes
  */
-export function removeDeadNodes({
-  provider,
-  workloads,
-}: Pick<AgentContext, 'provider' | 'workloads'>): (
-  client: KubeApi,
-  observation: Observation,
-) => Promise<void> {
+export function removeDeadNodes(
+  { provider, workloads }: Pick<AgentContext, 'provider' | 'workloads'>,
+  beforeDelete?: (client: KubeApi, name: string, observation: Observation) => Promise<void>,
+): (client: KubeApi, observation: Observation) => Promise<void> {
   const diedMs = new Map<string, number>()
 
   async function handOver(name: string): Promise<void> {
@@ -39,7 +37,10 @@ export function removeDeadNodes({
       if (!(await hasEnded(provider, name))) return
       const steps = [
         () => clearVolumesInUse(client, name),
-        () => client.delete(`/api/v1/nodes/${name}`),
+        async () => {
+          await beforeDelete?.(client, name, { nodes, machines })
+          await client.delete(`/api/v1/nodes/${name}`)
+        },
         () => handOver(name),
         () => client.delete(`${nodeLeasesPath}/${name}`),
       ]

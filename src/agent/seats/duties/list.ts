@@ -1,5 +1,6 @@
 import { joinDuties, notApproved, repairDuty } from '../../../state/store/heartbeats.ts'
 import { gate } from '../../actions/gate.ts'
+import { forEach } from '../../controller.ts'
 import { declaredNow, keepBackups } from '../../duties/keep-backups.ts'
 import { smokeTestRunner, smokeTestTickMs } from '../../duties/periodic-smoke-test.ts'
 import { sleepUnlessAborted } from '../../tick.ts'
@@ -15,6 +16,7 @@ import { joinTokens, needingTokens } from './join-tokens.ts'
 import { approveKubeletRequests, verifyRequester } from './kubelet-requests.ts'
 import { forgetDeadMachines } from './machine-records.ts'
 import { keepMasterTaints, removeStaleTaints } from './master-taints.ts'
+import { keepSuccessors } from './successors.ts'
 
 /** Applies while the machines stay the same. A worker may be down for days, and each check costs store requests. */
 const tokensEveryMs = 10_000
@@ -54,8 +56,10 @@ export const duties: readonly ClusterDuty[] = [
   {
     name: 'dead nodes',
     start({ context, api }) {
-      const remove = removeDeadNodes(context)
-      return async (observe) => remove(await api(), await observe())
+      const successors = keepSuccessors(context)
+      const remove = removeDeadNodes(context, successors.remember)
+      return (observe) =>
+        forEach([remove, successors.fill], async (work) => work(await api(), await observe()))
     },
   },
   {

@@ -4,7 +4,13 @@ import { guardsData, isOsd } from '../../../kube/scheduling/operators.ts'
 import { type ApplicationFacts, zoneLabel } from '../../../kube/scheduling/read.ts'
 import { cached, type Replica } from '../../../kube/scheduling/replica.ts'
 import { indexBy, type Snapshot, snapshotOf } from '../../../kube/scheduling/snapshot.ts'
-import { isDns, quorumOf, type Workload, workloadsOf } from '../../../kube/scheduling/workloads.ts'
+import {
+  annotationOf,
+  isDns,
+  quorumOf,
+  type Workload,
+  workloadsOf,
+} from '../../../kube/scheduling/workloads.ts'
 import { counted, orList } from '../../../spec/nearest.ts'
 import type { Facts } from '../facts.ts'
 import { type Finding, someOf } from '../finding.ts'
@@ -233,12 +239,6 @@ function outagesOf(
   }
   return outages
 }
-
-const annotationOf = (
-  { controller, pods, namespace }: Workload,
-  { namespaces }: Snapshot,
-): string | undefined =>
-  controller?.accepts ?? pods.find((pod) => pod.accepts)?.accepts ?? namespaces.get(namespace)?.accepts
 
 function accepts(workload: Workload, loss: Outage['loss'], snapshot: Snapshot): boolean {
   const value = annotationOf(workload, snapshot)
