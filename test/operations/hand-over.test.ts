@@ -116,6 +116,18 @@ describe('a command', () => {
     expect(world.recorded()).toEqual([])
   })
 
+  test('moves them on to the surge machine if the old one died first, and its replacement is removed', async () => {
+    world.join('surge')
+    world.kill('old-a')
+    world.join('excess')
+    await world.coordinator()()
+    world.cloud.inventory.groups.find(({ name }) => name === 'nodes').size = 3
+
+    await run([replace('old-a', true)])
+
+    expect(world.cloud.inventory.machines.map(({ id }) => useOf(id))).toEqual(['db db', 'edge edge'])
+  })
+
   test('does not take an old node for a surge machine that has not started', async () => {
     await run([replace('old-a', true)], undefined, { broken: ['old-a'] })
     world.join('new-1')

@@ -117,7 +117,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
     // The machine terminated on its own, and its group has replaced it instead of shrinking.
     const group = groups.find(({ name }) => name === step.group)
     if (step.shrink && group)
-      await removeExcessWorkers(at, { group: { ...group, size: group.size - 1 } }, progress)
+      await removeExcessWorkers(at, { group: { ...group, size: group.size - 1 } }, progress, true)
     return
   }
   const health = at.lastHealth?.()
@@ -145,17 +145,21 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
   if (obstacle === undefined && !at.drain?.cloudOnly) await finishHandOver(at, step.machine, progress)
 }
 
-/** Drains and terminates the excess workers before their group shrinks. */
+/**
+ * Drains and terminates the excess workers before their group shrinks.
+ * @param isReplaced a surge machine takes their place
+ */
 async function removeExcessWorkers(
   at: Subject,
   { group, removes }: { group: ObservedGroup; removes?: readonly string[] },
   progress: Progress,
+  isReplaced = false,
 ): Promise<void> {
   const { operation, cluster } = at
   const { machines } = await cluster.cloud.observe(cluster.name)
   const results = await Promise.allSettled(
     surplusWorkers(group, machines, removes).map(async ({ id }) => {
-      await vacate(at, id, progress)
+      await vacate(at, id, progress, { isReplaced })
       const words = { where: `machine ${id}`, reason: `group ${group.name} scales down` }
       const step = { ...words, action: 'terminate-machine', machine: id, shrink: true } as const
       await cluster.provider.apply(cluster.name, step, operation.report, at.drain)
