@@ -39,6 +39,10 @@ export interface ComparisonOptions {
   timeoutMs?: number | undefined
 }
 
+/** Names are in lower case, and kubectl accepts a kind in any case. @param workload `NAMESPACE/KIND/NAME` */
+export const acceptsOutageOf = ({ comparison }: Pick<Operation, 'comparison'>, workload: string): boolean =>
+  comparison?.acceptedOutages?.some((given) => given.toLowerCase() === workload.toLowerCase()) ?? false
+
 /** Lets features keep a cluster from acting on stale data after a restore. */
 export interface RestoreHooks {
   /** @param mayAnswer whether the cluster's API may still be running */

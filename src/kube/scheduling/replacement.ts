@@ -3,7 +3,7 @@ import { conditionTaint } from '../kubeadm/former-nodes.ts'
 import { formatTaint } from '../succession/user-settings.ts'
 import { placer } from './disruption.ts'
 import { nodeFilters } from './filters.ts'
-import { type ApplicationFacts, zoneLabel } from './read.ts'
+import { type ApplicationFacts, workloadKey, zoneLabel } from './read.ts'
 import type { Replica } from './replica.ts'
 import { headroom } from './resources.ts'
 import { freeBeside, type NodeInfo, type Snapshot, snapshotOf } from './snapshot.ts'
@@ -17,6 +17,8 @@ export type NodeFacts = ApplicationFacts['nodes'][number]
 export interface Misfit {
   /** Such as `Deployment shop/web`. */
   name: string
+  /** See `workloadKey`. */
+  key: string
   node: string
   reason: string
   /** Why no other node takes them. Undefined if one does. */
@@ -157,6 +159,7 @@ export function misfitsOf(
     return [
       {
         name: `${workload.kind} ${workload.namespace}/${workload.name}`,
+        key: workloadKey(workload.namespace, workload),
         node: pod.node,
         reason: rejected.get(pod)?.reason ?? '',
         obstacle: isBound ? 'its pod cannot move' : obstacleFor(pods, pods.length),

@@ -8,6 +8,7 @@ import { readBaseline } from '../../kube/workloads/stored-baseline.ts'
 import { surveyWorkloads } from '../../kube/workloads/survey.ts'
 import { andList, truncated } from '../../spec/nearest.ts'
 import { recordEvent } from '../events/record.ts'
+import { acceptsOutageOf } from '../operation.ts'
 import type { GuardContext } from './context.ts'
 import { maxNamed } from './regression.ts'
 
@@ -45,12 +46,10 @@ export async function recordBaseline(context: GuardContext, api: KubeApi): Promi
   if (unfinished)
     note(`An earlier change did not finish, so its baseline of ${unfinished.recordedAt} applies.`)
 
-  // Names are in lower case, and kubectl accepts a kind in any case.
-  for (const given of acceptedOutages) {
-    const key = [...observed.keys()].find((one) => one.toLowerCase() === given.toLowerCase())
-    if (key) delete baseline.workloads[key]
-    else warn(report, `--accept-outage ${given} matches no workload`)
-  }
+  const accepted = [...observed.keys()].filter((key) => acceptsOutageOf(operation, key))
+  for (const key of accepted) delete baseline.workloads[key]
+  if (accepted.length < acceptedOutages.length)
+    warn(report, `--accept-outage matches only these workloads: ${accepted.join(', ') || 'none'}`)
   const overrides = [
     ...acceptedOutages.map((key) => `--accept-outage ${key}`),
     ...(resetsBaseline ? ['--reset-baseline'] : []),

@@ -15,7 +15,7 @@ import { describeSettings, userSettingsOf } from '../../kube/succession/user-set
 import { andList, truncated } from '../../spec/nearest.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
-import type { Cluster, Operation } from '../operation.ts'
+import { acceptsOutageOf, type Cluster, type Operation } from '../operation.ts'
 import { hasRun } from './losses.ts'
 import { nodesAddedTo, type Replacement, replacementOf, typeLabel } from './new-nodes.ts'
 
@@ -90,7 +90,7 @@ export async function predictReplacements(
     if (like && group.spec.role === 'node' && count < group.spec.size)
       added.push(...nodesAddedTo(group, like))
   }
-  const described = describeMisfits(misfitsOf(facts, replacements, added), brokenMachines(health))
+  const described = describeMisfits(operation, misfitsOf(facts, replacements, added), brokenMachines(health))
   return {
     problems: [...problems, ...described.problems],
     notes: [...shortened(notes, 'machines hand over labels or taints'), ...described.notes],
@@ -132,14 +132,18 @@ const shortened = (lines: readonly string[], rest: string): string[] =>
  * A replacement cannot be undone, so a certain outage refuses the plan. That never keeps an unhealthy machine. Pure.
  * @param broken the unhealthy machines
  */
-function describeMisfits(misfits: readonly Misfit[], broken: readonly string[]): Prediction {
+function describeMisfits(
+  operation: Pick<Operation, 'comparison'>,
+  misfits: readonly Misfit[],
+  broken: readonly string[],
+): Prediction {
   const problems: Problem[] = []
   const notes: string[] = []
-  const remedy = `Change the workload or its group first. To accept the outage, annotate the workload with ${acceptAnnotation}=any.`
-  for (const { name, node, reason, obstacle, isCertain, isAccepted } of misfits) {
+  for (const { name, key, node, reason, obstacle, isCertain, isAccepted } of misfits) {
+    const remedy = `Change the workload or its group first. To accept the outage, add --accept-outage ${key}, or annotate the workload with ${acceptAnnotation}=any.`
     const what = `${name} cannot run on the replacement of ${node}, because ${reason}`
     if (obstacle === undefined && !isCertain) notes.push(`${what}. It moves to another node.`)
-    else if (isAccepted) notes.push(`${what}. It accepts the outage.`)
+    else if (isAccepted || acceptsOutageOf(operation, key)) notes.push(`${what}. It accepts the outage.`)
     else if (isCertain && !broken.includes(node))
       problems.push(blocker('applications', `${what}. No other node can run it`, remedy))
     else problems.push(warning('applications', `${what}. It may stay down: ${obstacle}`, remedy))
