@@ -2,7 +2,10 @@ import { isDeepStrictEqual } from 'node:util'
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { installedLabel } from '../../base/constants.ts'
 import { tryCall } from '../../base/errors.ts'
-import type { Found, ManagedFields, Manifest } from './manifest.ts'
+import { isObject } from '../../base/shape.ts'
+import { digestOf } from '../../spec/settings/of-group.ts'
+import { withDeclared } from './embedded.ts'
+import type { Component, Found, ManagedFields, Manifest } from './manifest.ts'
 import { merge, type Setters } from './merge.ts'
 
 /** The rule for every object that Holdfast installs, as docs/reference/installed.md states it. Pure. */
@@ -19,7 +22,7 @@ const madeFrom = 'holdfast.dev/made-from'
 const lastApplied = 'kubectl.kubernetes.io/last-applied-configuration'
 const maxManifestBytes = 256 * 1024
 
-export interface Wanted {
+export interface Wanted extends Pick<Component, 'declared'> {
   manifest: Manifest
   component: string
   isOn: boolean
@@ -37,7 +40,9 @@ export function decideObject(wanted: Wanted, found: Found | undefined): ObjectSt
   if (wanted.createsOnly || found.metadata?.deletionTimestamp || isTakenOver(found)) return { do: 'nothing' }
   const setters = settersOf(found)
   const merged = merge({ before: manifestIn(found), wanted: wanted.manifest, found }, setters) as Found
-  const object = isMarked(wanted, found) ? withMarks(wanted, merged) : merged
+  const data = dataOf(merged)
+  const next = data && wanted.declared ? { ...merged, data: withDeclared(data, wanted.declared) } : merged
+  const object = isMarked(wanted, found) ? withMarks(wanted, next) : next
   return isDeepStrictEqual(object, found) ? { do: 'nothing' } : { do: 'replace', object }
 }
 
@@ -49,10 +54,14 @@ export function mayDelete(wanted: Wanted, found: Found): boolean {
   return isMarked(wanted, found) && !isTakenOver(found) && !isApplied && !isSetByOthers(found, installedLabel)
 }
 
-/** Changes whenever the object is recreated, may have a new owner, or is restored to an earlier manifest. */
+const dataOf = (found: Found = {}): Record<string, unknown> | undefined =>
+  'data' in found && isObject(found.data) ? found.data : undefined
+
+/** Changes whenever the object is recreated, may have a new owner, is restored to an earlier manifest, or gets other data. */
 export function fingerprintOf(found: Found | undefined): string {
   const { uid, labels, annotations } = found?.metadata ?? {}
-  return [uid, labels?.[installedLabel], labels?.[managedBy], annotations?.[lastManifest]].join()
+  const marks = [labels?.[installedLabel], labels?.[managedBy], annotations?.[lastManifest]]
+  return [uid, ...marks, digestOf(dataOf(found) ?? {})].join()
 }
 
 /**

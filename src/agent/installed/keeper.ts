@@ -58,7 +58,7 @@ interface Slot {
 
 /**
  * Applies `decideObject` to each object: initially, when its manifest changes, and when a watch shows that it was
- * deleted, restored or taken over. It watches only objects with Holdfast's label, and single objects by name.
+ * deleted, restored or taken over, or that its data was edited. It watches only objects with Holdfast's label, and single objects by name.
  * @action keep-objects
  */
 export function startKeeper(
@@ -74,11 +74,11 @@ export function startKeeper(
   signal.addEventListener('abort', () => reportWaiting(undefined), { once: true })
 
   function keep(components: readonly Component[], { adopts } = { adopts: false }): void {
-    for (const { name, isOn, manifests } of components) {
+    for (const { name, isOn, manifests, declared } of components) {
       const workloads = manifests.filter(isWorkload)
       let turn = Promise.resolve()
       for (const manifest of isOn ? manifests : manifests.toReversed()) {
-        const wanted = { manifest, component: name, isOn, adopts, createsOnly }
+        const wanted = { manifest, component: name, isOn, adopts, createsOnly, declared }
         const known = slots.get(pathOf(manifest))
         const slot = known ?? { wanted, workloads, isDue: false, isBusy: false, existed: false }
         const hasChanged =
@@ -198,7 +198,7 @@ export function startKeeper(
   return { keep, isSettled }
 }
 
-const textOf = ({ manifest, isOn }: Wanted): string => JSON.stringify([isOn, manifest])
+const textOf = ({ manifest, isOn, declared }: Wanted): string => JSON.stringify([isOn, manifest, declared])
 
 interface Watched extends Found {
   fingerprint?: string

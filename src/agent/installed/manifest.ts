@@ -20,6 +20,8 @@ export interface Component {
   isOn: boolean
   /** In the order in which they are created. */
   manifests: readonly Manifest[]
+  /** Fields from the cluster spec, by the key of the ConfigMap file that holds them. They override edits. */
+  declared?: Record<string, Record<string, unknown>> | undefined
 }
 
 /** Who set which fields of an object. */

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual as isSame } from 'node:util'
 import { isObject } from '../../base/shape.ts'
+import { configurationIn, withConfiguration } from './embedded.ts'
 
 /**
  * A three-way merge of the previous manifest, the desired manifest and the live object. Pure.
@@ -44,7 +45,7 @@ function mergeValue(versions: Versions, setters: Setters, knowsBefore: boolean):
   if (Array.isArray(before) && Array.isArray(wanted) && Array.isArray(found))
     return mergeItems({ before, wanted, found })
   if (typeof before === 'string' && typeof wanted === 'string' && typeof found === 'string')
-    return mergeLines({ before, wanted, found })
+    return mergeText({ before, wanted, found })
   return found
 }
 
@@ -55,7 +56,13 @@ function mergeFields(
 ): Fields {
   const merged = { ...found }
   for (const name of Object.keys({ ...before, ...wanted })) {
-    const versions = { before: before[name], wanted: wanted[name], found: found[name] }
+    // Annotations are independent, so Holdfast's last one goes even if a user has added others.
+    const isShared = name === 'annotations' && isObject(found[name]) && !isSame(found[name], before[name])
+    const versions = {
+      before: before[name],
+      wanted: wanted[name] ?? (isShared ? {} : undefined),
+      found: found[name],
+    }
     const own = below(setters, (key) => key === `f:${name}`)
     const value = mergeValue(versions, own, knowsBefore)
     if (value === undefined) delete merged[name]
@@ -101,6 +108,25 @@ function mergeItems({ before, wanted, found }: Versions<readonly unknown[]>): re
   const dropped = before.filter(lackedBy(wanted))
   if (dropped.some(lackedBy(found))) return found
   return [...found.filter(lackedBy(dropped)), ...wanted.filter(lackedBy([...before, ...found]))]
+}
+
+/** A component's configuration is merged by field, and any other text by line. */
+function mergeText(texts: Versions<string>): string {
+  const [before, wanted, found] = [texts.before, texts.wanted, texts.found].map(configurationIn)
+  if (!before || !wanted || !found) return mergeLines(texts)
+  return withConfiguration(texts.found, mergeEmbedded({ before, wanted, found }) as Fields)
+}
+
+/** If Holdfast adds or removes a mapping, the user's fields in it stay. `managedFields` does not reach into a text. */
+function mergeEmbedded(versions: Versions): unknown {
+  const { before = {}, wanted = {}, found } = versions
+  if (!isObject(before) || !isObject(wanted) || !isObject(found) || isSame(found, before))
+    return mergeValue(versions, { own: [], others: [] }, true)
+  const merged = Object.keys({ ...found, ...wanted }).map((name) => [
+    name,
+    mergeEmbedded({ before: before[name], wanted: wanted[name], found: found[name] }),
+  ])
+  return Object.fromEntries(merged.filter(([, value]) => value !== undefined))
 }
 
 /**

@@ -175,3 +175,15 @@ test('pods that a user took over keep what they need, until they are deleted', a
   put(pathOf(pods))
   await eventually(() => expect(objects.size).toBe(0))
 })
+
+test('an edit of a declared field is reverted, and other edits stay', async () => {
+  const { keeper, objects, watches, put } = started()
+  const manifest = configMap('proxy', { file: 'kind: ProxyConfiguration\na: 1\nb: 1\n' })
+  const path = pathOf(manifest)
+  keeper.keep([{ name: 'proxy', isOn: true, manifests: [manifest], declared: { file: { a: 1 } } }])
+  await eventually(() => expect(watches.size).toBe(1))
+
+  put(path, { ...objects.get(path), data: { file: 'kind: ProxyConfiguration\na: 2\nb: 2\n' } })
+
+  await eventually(() => expect(objects.get(path).data.file).toBe('kind: ProxyConfiguration\na: 1\nb: 2\n'))
+})

@@ -20,7 +20,7 @@ export interface ClusterFacts {
 }
 
 /** What every cluster gets besides its add-ons. The components are installed in parallel. Pure. */
-export function clusterComponents({ master, zones, caPem, proxyFields }: ClusterFacts): Component[] {
+export function clusterComponents({ master, zones, caPem, proxyFields = {} }: ClusterFacts): Component[] {
   const { addons, networking } = master.cluster.spec
   const cluster = {
     'certificate-authority-data': Buffer.from(caPem).toString('base64'),
@@ -40,7 +40,12 @@ export function clusterComponents({ master, zones, caPem, proxyFields }: Cluster
       isOn: true,
       manifests: [...machineRbac, ...(isPlugin(networking.kind) ? [] : networkPolicyRbac)],
     },
-    { name: 'kubeProxy', isOn: addons.kubeProxy !== false, manifests: kubeProxy(master, proxyFields) },
+    {
+      name: 'kubeProxy',
+      isOn: addons.kubeProxy !== false,
+      manifests: kubeProxy(master, proxyFields),
+      declared: { 'config.conf': proxyFields },
+    },
     { name: 'coreDns', isOn: addons.coreDns !== false, manifests: coreDns(master, zones) },
     { name: 'kubeadm', isOn: true, manifests: [clusterInfo, ...kubeadmRbac] },
   ]

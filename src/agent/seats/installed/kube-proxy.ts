@@ -3,6 +3,9 @@ import { digestOf, mergeFields } from '../../../spec/settings/of-group.ts'
 import { account, allowReading, bind, kubeadmTokens, serviceAccount } from '../../installed/access.ts'
 import { configMap, type Manifest, systemNamespace, yamlText } from '../../installed/manifest.ts'
 
+/** On the pods: a digest of the declared fields that they started with. */
+export const settingsAnnotation = 'holdfast.dev/settings'
+
 const name = 'kube-proxy'
 const labels = { 'k8s-app': name }
 const folder = '/var/lib/kube-proxy'
@@ -86,7 +89,7 @@ function daemonSet(version: string, settings: string | undefined): Manifest {
       // It has no readiness probe, so without this a pod that crashes would count as ready, and all would be replaced.
       ...(settings && { minReadySeconds: 10 }),
       template: {
-        metadata: { labels, ...(settings && { annotations: { 'holdfast.dev/settings': settings } }) },
+        metadata: { labels, ...(settings && { annotations: { [settingsAnnotation]: settings } }) },
         spec: pod,
       },
     },
