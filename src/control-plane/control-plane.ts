@@ -28,6 +28,7 @@ import type { Generations } from '../state/store/marks.ts'
 import type { CheckResult, ExtraChecks, Waiting } from './checks/check.ts'
 import type { CheckContext } from './checks/context.ts'
 import type { Comparisons } from './checks/etcd-data.ts'
+import type { SettingsFinding, SettingsScope } from './checks/settings/finding.ts'
 import type { KeyRotation } from './rotation.ts'
 
 /** One kind of control plane on one cloud: seats, or kubeadm. */
@@ -71,6 +72,8 @@ export interface PlanRequest {
   taints?: boolean | undefined
   /** On existing hosts: does not convert a cluster that was only adopted. */
   onlyUpgrades?: boolean
+  /** On existing hosts: also applies settings again where they have been lost. */
+  restoresSettings?: boolean
   /** Skips the health checks. Their results can change the steps, but never cause an error. */
   errorsOnly?: boolean
   /** Skips the preflight checks, which open ports on hosts. */
@@ -175,6 +178,8 @@ export interface Upkeep {
     /** Only with `isThorough`, and without `waiting`. */
     beside?: ExtraChecks | undefined
   }): Promise<CheckResult[]>
+  /** Reads the declared settings back from where they take effect, and compares spares with the masters. */
+  readSettings(scope: SettingsScope): Promise<SettingsFinding[]>
   /** What a rolling update observes between steps. Undefined if machines are never replaced. The caller closes it. */
   openCheckContext?(): Promise<CheckContext>
   /** @throws InvalidInputError if the masters cannot be upgraded to this Kubernetes version */

@@ -36,11 +36,13 @@ const save = (changes: Changes): Promise<void> => writeDurably(changesFile, chan
 /**
  * Applies these files and sysctls to this machine, and reverts those that are no longer declared. It can be killed and
  * repeated. Pods keep running.
+ * @param restoresSysctls also sets the sysctls if their declared values have not changed
  * @throws Error with the output of a boot script that failed
  */
 export async function configureMachine(
   wanted: MachineFiles,
   sysctls: Record<string, string> = {},
+  { restoresSysctls = false } = {},
 ): Promise<void> {
   const text = await readIfThere(changesFile)
   const none = digestOf([])
@@ -59,6 +61,7 @@ export async function configureMachine(
   if (isDue.boot && wanted.boot.length === 0)
     await command('systemctl', ['disable', '--now', bootUnit]).catch(() => {})
   await placeFiles(changes, [...wanted.plain, ...wanted.runtime, ...wanted.boot])
+  if (restoresSysctls && !isDue.boot) await setSysctls(changes, sysctls)
   if (!isDue.runtime && !isDue.boot) return
   await command('systemctl', ['daemon-reload'])
   if (isDue.runtime) await command('systemctl', ['try-restart', 'containerd'])

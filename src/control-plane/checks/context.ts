@@ -57,6 +57,8 @@ export interface CheckContext {
   nodes(): Promise<Node[]>
   /** A kubelet's health as seen by the apiserver, through the same connection as `kubectl logs`. */
   kubeletHealth(node: string): Promise<string>
+  /** The configuration that a kubelet is running with. */
+  kubeletConfig(node: string): Promise<unknown>
   /** A kubelet's `/stats/summary`. */
   kubeletStats(node: string): Promise<{ node?: { fs?: { availableBytes?: number; capacityBytes?: number } } }>
   /** `/readyz` of one master's own apiserver, ignoring `events`. */
@@ -117,6 +119,12 @@ export function askKubelet(
   return ask().catch((error: unknown) =>
     error instanceof KubeApiError && error.status === 503 ? ask() : Promise.reject(error),
   )
+}
+
+/** Asks twice, for the same reason. */
+export async function readKubeletConfig(api: Pick<KubeApi, 'get'>, node: string): Promise<unknown> {
+  const ask = () => api.get<{ kubeletconfig?: unknown }>(`/api/v1/nodes/${node}/proxy/configz`)
+  return (await ask().catch(ask)).kubeletconfig
 }
 
 export const kubeletStatsWith =
@@ -226,6 +234,7 @@ export function createCheckContext({
     currentObjects: async <T>(path: string) => (await (await api()).list<T>(fromCache(path))).items,
     nodes: () => items<Node>('/api/v1/nodes'),
     kubeletHealth: (node) => read(`kubelet of ${node}`, (client) => askKubelet(client, node)),
+    kubeletConfig: (node) => read(`configuration of ${node}`, (client) => readKubeletConfig(client, node)),
     kubeletStats: kubeletStatsWith(api),
     dryRun: dryRunWith(api),
     systemPods: () => items<Pod>('/api/v1/namespaces/kube-system/pods'),

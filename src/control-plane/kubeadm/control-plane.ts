@@ -9,6 +9,7 @@ import { memberStatuses, viewEtcd } from '../../kube/etcd/view.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { announcedBackupKey } from '../../state/backups/operator-key.ts'
 import { keys } from '../../state/store/keys.ts'
+import { readInputs, textsOf } from '../../state/store/settings.ts'
 import { waitForResults } from '../checks/run.ts'
 import type { ControlPlane } from '../control-plane.ts'
 import { checkHosts } from './checks/checks.ts'
@@ -21,6 +22,8 @@ import { refuseExternalEtcd } from './host/external-etcd.ts'
 import { readHostFacts } from './host/facts.ts'
 import { borrowedBackupKey, readSpecCache } from './host/revision.ts'
 import type { Access } from './observe/access.ts'
+import { hostSettings } from './observe/settings.ts'
+import { spareFindings, standingBy } from './observe/spares.ts'
 import { readSnapshotKeys } from './pki/snapshot-key.ts'
 import { planMove } from './repair/move.ts'
 import { planRenewal } from './repair/renewal.ts'
@@ -72,6 +75,11 @@ export function kubeadmControlPlane({
     const pem = await announcedBackupKey(home, report, !stored)
     if (stored?.value !== pem) await store.put(keys.backupKey(name), pem)
   }
+
+  const withTexts = async (): Promise<Declaration> => ({
+    ...declaration,
+    inputTexts: textsOf(await readInputs(store, name)),
+  })
 
   /** Prefers a follower, to keep load off the leader. */
   async function masterForBackup(): Promise<{ host: SshHost; url?: string }> {
@@ -125,8 +133,18 @@ export function kubeadmControlPlane({
     createKeys,
     check({ waiting, ...options }) {
       if (waiting) checkTimeoutMs = checkTimeoutsMs.waiting
-      const runOnce = () => checkHosts(checkAccess(checkTimeoutMs), declaration, options)
+      const runOnce = async () => checkHosts(checkAccess(checkTimeoutMs), await withTexts(), options)
       return waiting ? waitForResults(runOnce, waiting) : runOnce()
+    },
+    async readSettings(scope) {
+      const access = checkAccess(checkTimeoutsMs.waiting)
+      const observed = await access.observe({ isReadOnly: true, isQuick: true })
+      const spares = standingBy(observed).filter((spare) => scope(spare.name))
+      const found = await Promise.all([
+        hostSettings(access, await withTexts(), observed, { scope }),
+        spareFindings(access, observed, spares),
+      ])
+      return found.flat()
     },
     // An administrator may have installed any version, and the plan checks the rest.
     checkUpgrade: async () => {},

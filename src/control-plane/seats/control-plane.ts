@@ -19,6 +19,7 @@ import { readGenesis } from '../../state/store/etcd-records.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { Administrator, ControlPlane } from '../control-plane.ts'
 import { checkSeats, credentialsOf, openCheckContext, type SeatCluster } from './checks/checks.ts'
+import { seatSettings } from './checks/settings.ts'
 import { renewOn } from './follow.ts'
 import { runTask } from './machine-task.ts'
 import { seatRotation } from './rotate.ts'
@@ -77,6 +78,12 @@ export function seatControlPlane(at: SeatCluster): ControlPlane {
     },
     openCheckContext: () => openCheckContext(at),
     check: (options) => checkSeats(at, options),
+    async readSettings(scope) {
+      if ((await readGenesis(store, cluster, 'main'))?.phase !== 'formed')
+        throw new Error('the cluster is still starting')
+      const context = await openCheckContext(at)
+      return seatSettings(store, context, scope).finally(() => context.close())
+    },
     async checkUpgrade(version) {
       const problem = versionError(version)
       if (problem) throw new InvalidInputError(problem.message, [], problem.remedy)

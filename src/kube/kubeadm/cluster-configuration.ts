@@ -1,3 +1,4 @@
+import { isIP } from 'node:net'
 import { kubernetes } from '../../base/constants.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { parseKubernetesYaml, stringifyKubernetesYaml } from '../../base/kubernetes-yaml.ts'
@@ -30,7 +31,13 @@ export interface ClusterConfiguration {
   controllerManager?: ComponentSettings
   scheduler?: ComponentSettings
   etcd?: {
-    local?: { dataDir?: string; imageTag?: string; extraArgs?: Flag[] }
+    local?: {
+      dataDir?: string
+      imageTag?: string
+      extraArgs?: Flag[]
+      serverCertSANs?: string[]
+      peerCertSANs?: string[]
+    }
     external?: object
   }
   networking?: { podSubnet?: string; serviceSubnet?: string; dnsDomain?: string }
@@ -107,6 +114,24 @@ export function withMasters(
     ...(names.length > 0 && { apiServer: { ...apiServer, certSANs: [...new Set([...known, ...names])] } }),
     etcd: { ...etcd, local: { ...etcd?.local, extraArgs: [...others, existing] } },
   }
+}
+
+/** What kubeadm accepts in `certSANs`. */
+export const canCertify = (name: string): boolean =>
+  isIP(name) !== 0 || /^(\*\.)?[a-z\d]([a-z\d-]*[a-z\d])?(\.[a-z\d]([a-z\d-]*[a-z\d])?)*$/i.test(name)
+
+/** Adds names to etcd's certificates. */
+export function withEtcdNames(
+  configuration: ClusterConfiguration,
+  { server, peer }: Record<'server' | 'peer', readonly string[]>,
+): ClusterConfiguration {
+  const { local = {} } = configuration.etcd ?? {}
+  const joined = (known: readonly string[] = [], more: readonly string[]) => [...new Set([...known, ...more])]
+  const names = {
+    ...(server.length > 0 && { serverCertSANs: joined(local.serverCertSANs, server) }),
+    ...(peer.length > 0 && { peerCertSANs: joined(local.peerCertSANs, peer) }),
+  }
+  return { ...configuration, etcd: { ...configuration.etcd, local: { ...local, ...names } } }
 }
 
 /** Whether `withMasters` has been applied, so that later kubeadm operations preserve its settings. */

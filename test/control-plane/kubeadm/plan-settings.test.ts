@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
+import { kubeProxySubject } from '../../../src/control-plane/checks/settings/finding.ts'
 import { settingsFor } from '../../../src/control-plane/kubeadm/host/agent-settings.ts'
 import { isSameSettings } from '../../../src/control-plane/kubeadm/host/settings.ts'
 import { controlPlaneDigest } from '../../../src/control-plane/kubeadm/observe/recorded-settings.ts'
-import { planSettings } from '../../../src/control-plane/kubeadm/plan/settings.ts'
+import { mayRestoreSettings, planSettings } from '../../../src/control-plane/kubeadm/plan/settings.ts'
 import {
   machineProblems,
   manifestProblems,
@@ -38,7 +39,7 @@ const step = (action: ConvertStep['action'], node: string): ConvertStep[] => [
   { action, nodes: [node], where: node, reason: '', votersAfter: 3 },
 ]
 
-function plan(settings: ClusterSettings, shape: Shape = {}, steps: object = {}): ConvertStep[] {
+function plan(settings: ClusterSettings, shape: Shape = {}, steps: object = {}, drift?): ConvertStep[] {
   const configMaps = { 'cluster-info': {}, 'kube-proxy': { 'config.conf': '' } }
   const observed = seenWith({ nodes: { b: master, c: master }, configMaps, ...shape })
   const given = { upgrade: [], others: [], ...steps }
@@ -47,6 +48,7 @@ function plan(settings: ClusterSettings, shape: Shape = {}, steps: object = {}):
     { cluster: clusterWith(settings) },
     observed,
     observed.facts,
+    drift,
   )
   return [...beforeUpgrade, ...given.upgrade, ...given.others, ...last]
 }
@@ -177,4 +179,23 @@ test('what the manifests or kubeadm could not combine is refused', () => {
   )
   expect(said(manifestProblems('a', volume('mine'), pristine))).toContain('ca-certs')
   expect(said(manifestProblems('a', forEtcd, pristine))).toContain('/crl')
+})
+
+test('settings are applied again where they have been lost', () => {
+  const drift = new Map([
+    ['b', '--event-ttl is not set'],
+    [kubeProxySubject, 'its ConfigMap differs'],
+  ])
+
+  expect(lines(plan(flags, done, {}, drift))).toEqual(['configure-host b', 'configure-kube-proxy'])
+})
+
+test.each([
+  ['the cluster is healthy', {}, [], true],
+  ['a worker is down', { d: { unreachable: 'no route' } }, [], true],
+  ['a master is down', { b: { ...master, unreachable: 'no route' } }, [], false],
+  ['a component is stopped', { b: { ...master, stopped: ['kube-scheduler'] } }, [], false],
+  ['a master rejoins', {}, step('add-members', 'b'), false],
+])('whether lost settings are restored if %s', (_, nodes, others, expected) => {
+  expect(mayRestoreSettings(seenWith({ nodes }), others)).toBe(expected)
 })

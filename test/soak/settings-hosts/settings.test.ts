@@ -156,6 +156,31 @@ test('settings of several kinds take effect, and no request fails', async () => 
   await expectNoOutage()
 })
 
+test('validate reports settings that were undone by hand, and an update applies them again', async () => {
+  await ensureCluster('abc')
+  await declare('abc', many)
+  await bed.run(update)
+  const validate = ['validate', 'cluster', 'farm', '--quick']
+  const registry = '/etc/containerd/certs.d/registry.test/hosts.toml'
+  expect((await bed.start(validate)).said).toMatch(/Applied settings are in effect +yes/)
+  await sh(
+    host('b'),
+    `set -e
+    rm ${registry}
+    export KUBECONFIG=/etc/kubernetes/admin.conf
+    kubectl -n kube-system get configmap kube-proxy -o yaml | sed s/:10333/:10444/ | kubectl replace -f -`,
+  )
+
+  const { said } = await bed.start(validate)
+  await bed.run(update)
+
+  expect(said).toMatch(/Applied settings are in effect +NO/)
+  for (const part of [registry, '127.0.0.1:10444']) expect(said).toContain(part)
+  await sh(host('b'), `[ -s ${registry} ]`)
+  expect((await configMap('kube-proxy'))['config.conf']).toContain(':10333')
+  await expectNoSteps()
+})
+
 test('a flag that crashes the apiserver stops at the first master, and no request fails', async () => {
   await declare('abc', { ...many, apiServer: { extraArgs: { ...first.apiServer.extraArgs, ...crashing } } })
   const others = await pidsOn('b', 'kube-apiserver')

@@ -27,11 +27,15 @@ import { kubeletsReached } from '../../checks/kubelets.ts'
 import { apiChecks } from '../../checks/list.ts'
 import { surveyMachines } from '../../checks/machines/survey.ts'
 import { runCheck } from '../../checks/run.ts'
+import { everywhere, settingsCheck, settingsOutcome } from '../../checks/settings/finding.ts'
+import { declaresSettings } from '../../checks/settings/machines.ts'
 import type { Upkeep } from '../../control-plane.ts'
 import { balancerIdentity } from '../host/paths.ts'
 import { withWorkingAddons } from '../host/settings.ts'
 import type { Access } from '../observe/access.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
+import { hostSettings } from '../observe/settings.ts'
+import { spareFindings, standingBy } from '../observe/spares.ts'
 import { otherEtcd, recentBackups, withoutDestination } from './backups.ts'
 import { keptEndpoint, redirects, sharedEndpoint } from './balancer.ts'
 import * as check from './observed.ts'
@@ -118,14 +122,33 @@ export async function checkHosts(
     ],
   ]
   const results = outcomes.flatMap(([name, title, found]) => (found ? { name, title, ...found } : []))
-  return isThorough
-    ? [
-        ...results,
-        ...otherEtcd(observed),
-        ...withoutDestination(observed, cluster),
-        ...(await commonChecks(access, declaration, observed, { beside, isQuick, comparisons, ready })),
-      ]
-    : results
+  if (!isThorough) return results
+  const further = await Promise.all([
+    settingsChecks(access, declaration, observed, isQuick),
+    commonChecks(access, declaration, observed, { beside, isQuick, comparisons, ready }),
+  ])
+  return [...results, ...otherEtcd(observed), ...withoutDestination(observed, cluster), ...further.flat()]
+}
+
+async function settingsChecks(
+  access: Access,
+  declaration: Declaration,
+  observed: ObservedCluster,
+  isQuick: boolean | undefined,
+): Promise<CheckResult[]> {
+  const spares = standingBy(observed)
+  const [ofSettings, ofSpares] = await Promise.all([
+    declaresSettings(declaration) &&
+      hostSettings(access, declaration, observed, { scope: everywhere, isQuick }),
+    spareFindings(access, observed, spares),
+  ])
+  const names = spares.map(({ name }) => name).join(', ')
+  return [
+    ...(ofSettings ? [{ ...settingsCheck, ...settingsOutcome(ofSettings) }] : []),
+    ...(names
+      ? [{ name: 'spares', title: 'Spares match the masters', ...settingsOutcome(ofSpares, names) }]
+      : []),
+  ]
 }
 
 /** The apiserver pod's status is unreliable, because kubelet's probes go through the load balancer. */

@@ -77,6 +77,8 @@ export interface HostFacts {
   authority?: string | undefined
   /** The SANs in the apiserver certificate. */
   certificateNames: string[]
+  /** The SANs in etcd's certificates. Undefined on a worker. */
+  etcdNames?: Record<'server' | 'peer', string[]> | undefined
   /** Who issued the apiserver's certificate, if the cluster's CA did not. */
   foreignIssuer?: string | undefined
   /** Certificates that expire within 30 days, and those that have expired. Both include any that are not valid yet. */
@@ -174,6 +176,7 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
       )
       .map(({ file }) => file.replace('pki/', ''))
   const served = certificates.find(({ name }) => name === 'apiserver')
+  const [server, peer] = ['server', 'peer'].map((name) => certificateIn(printed.get(`pki/etcd/${name}.crt`)))
   const kubelet =
     certificateIn(printed.get('kubelet.conf')) ?? certificateIn(printed.get('kubelet-client-current.pem'))
   const isGuarded = printed.get(paths.guardFile)?.includes(`[ -d ${dataFolderIn(pods)}/member ]`) ?? false
@@ -227,6 +230,7 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     ),
     authority: authorityIdOf(printed.get('pki/ca.crt')),
     certificateNames: served ? namesIn(served.certificate) : [],
+    etcdNames: server && peer && { server: namesIn(server), peer: namesIn(peer) },
     foreignIssuer: served && !served.isOwn ? served.certificate.issuer.replaceAll('\n', ', ') : undefined,
     expiring: expiringBy(nowMs + soonMs),
     expired: expiringBy(nowMs),

@@ -216,6 +216,21 @@ export function planCopies(
   return { copies, problems }
 }
 
+/**
+ * Earlier copies of files that the master has since deleted from a mounted directory. They would keep a spare from
+ * matching it. A file that a manifest names stays, because the master may have lost it by accident. Pure.
+ */
+export const staleCopies = (
+  { wanted }: Needs,
+  master: Listing,
+  next: Listing,
+  copied: readonly string[],
+): string[] =>
+  copied.filter(
+    (path) =>
+      next.get(path)?.kind === 'file' && !master.has(path) && !wanted.some((one) => one.path === path),
+  )
+
 /** Whether kubelet or the runtime creates this directory as a volume. */
 const isCreated = (path: string, mounts: readonly Mount[]): boolean =>
   mounts.some(({ hostPath, type }) => hostPath === path && ['', 'DirectoryOrCreate'].includes(type))

@@ -16,6 +16,8 @@ import { withHosts } from '../../../spec/change.ts'
 import { assumeCurrent, hasSpares, masterNames, mastersAmong, poolAmong } from '../../../spec/host-roles.ts'
 import type { ClusterSpec, CurrentHost, Declaration, HostSpec } from '../../../spec/types.ts'
 import type { StateStore } from '../../../state/store/store.ts'
+import { everywhere } from '../../checks/settings/finding.ts'
+import { declaresSettings } from '../../checks/settings/machines.ts'
 import type { PlanRequest } from '../../control-plane.ts'
 import type { Agents } from '../connect/agents.ts'
 import { type DesiredAgentSettings, desiredAgentSettings } from '../host/agent-settings.ts'
@@ -24,12 +26,13 @@ import { supportProblems } from '../host/versions.ts'
 import type { Access } from '../observe/access.ts'
 import { endpointName } from '../observe/endpoint-choice.ts'
 import { type HostsObservation, observeHosts } from '../observe/hosts.ts'
+import { hostSettings } from '../observe/settings.ts'
 import { disruptionsOf } from '../preflight/applications.ts'
 import { preflight } from '../preflight/preflight.ts'
 import { planAgentFiles, planAgentStart, planFencing } from './agents.ts'
 import { withDnsSpread } from './dns.ts'
 import { hostsWithLeftovers, planLeftovers } from './leftovers.ts'
-import { planSettings } from './settings.ts'
+import { mayRestoreSettings, planSettings } from './settings.ts'
 import { currentSpares, failoverProblems, planSpares } from './spares.ts'
 import { withTaints } from './taints.ts'
 import { upgradePlan } from './upgrade.ts'
@@ -41,6 +44,8 @@ interface PlanInput extends HostsObservation {
   readySpares: readonly string[]
   /** The workers and spares that have a master's data in plain text. */
   withLeftovers?: readonly string[]
+  /** See `planSettings`. */
+  drift?: ReadonlyMap<string, string> | undefined
   agentSettings: DesiredAgentSettings
   onlyUpgrades?: boolean | undefined
 }
@@ -50,7 +55,7 @@ export function listSteps(declaration: Declaration<CurrentHost>, input: PlanInpu
   const { cluster } = declaration
   const { observed, facts, upgrade, readySpares, agentSettings } = input
   const membership = planHosts(cluster, observed, facts)
-  const settings = planSettings({ upgrade, others: membership }, declaration, observed, facts)
+  const settings = planSettings({ upgrade, others: membership }, declaration, observed, facts, input.drift)
   const changes = [...settings.beforeUpgrade, ...upgrade, ...membership, ...settings.last]
   const votersBefore = observed?.nodes.filter(({ member }) => member === 'voter').length ?? 0
   const first = [
@@ -118,6 +123,9 @@ export async function planKubeadm(
     ...observation,
     upgrade: upgrade.steps,
     onlyUpgrades,
+    drift: request.restoresSettings
+      ? await lostSettings(access(cluster), declaration, observation, upgrade.steps)
+      : undefined,
     agentSettings: await desiredAgentSettings(store, cluster, await agents.sha256()),
     readySpares: observed ? await currentSpares(access(cluster), cluster, observed) : [],
     withLeftovers: observed ? await hostsWithLeftovers(access(cluster), cluster, observed) : [],
@@ -160,6 +168,24 @@ export async function planKubeadm(
         ? await disruptionsOf(access(cluster), observed, steps, cluster, request)
         : [],
   }
+}
+
+/** The differences that applying the settings again can remove, by host. Changes nothing. */
+async function lostSettings(
+  access: Access,
+  declaration: Declaration<CurrentHost>,
+  { observed, facts }: HostsObservation,
+  upgrade: readonly ConvertStep[],
+): Promise<Map<string, string> | undefined> {
+  if (!observed || !declaresSettings(declaration)) return undefined
+  if (!mayRestoreSettings(observed, [...upgrade, ...planHosts(declaration.cluster, observed, facts)]))
+    return undefined
+  const findings = await hostSettings(access, declaration, observed, { scope: everywhere })
+  return new Map(
+    findings.flatMap(({ subject, state, text, isFinal }) =>
+      state === 'differs' && !isFinal ? [[subject, text]] : [],
+    ),
+  )
 }
 
 /**

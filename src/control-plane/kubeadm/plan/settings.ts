@@ -4,6 +4,7 @@ import { groupOf } from '../../../spec/master-groups.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { changedSettings, fingerprintOf, kubeProxySettings } from '../../../spec/settings/of-group.ts'
 import type { CurrentHost, Declaration, Role } from '../../../spec/types.ts'
+import { kubeProxySubject } from '../../checks/settings/finding.ts'
 import { editsFileOn, type HostFacts } from '../host/facts.ts'
 import { inheritedEditsFile } from '../host/paths.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -16,12 +17,14 @@ type Declared = Omit<Declaration<CurrentHost>, 'groups'>
  * the other steps, so that there are several apiservers by then. But they precede an upgrade, which takes its flags
  * from kubeadm's configuration, and whose version may reject a flag that is no longer declared. Pure.
  * @param facts for every reachable host
+ * @param drift how the hosts and kube-proxy differ from the settings that they were given
  */
 export function planSettings(
   { upgrade, others }: Record<'upgrade' | 'others', readonly ConvertStep[]>,
   declared: Declared,
   observed: ObservedCluster | undefined,
   facts: ReadonlyMap<string, HostFacts>,
+  drift: ReadonlyMap<string, string> = new Map(),
 ): Record<'beforeUpgrade' | 'last', ConvertStep[]> {
   const hosts = (declared.cluster.spec.hosts ?? []).filter(({ name }) => facts.has(name))
   if (!hosts.some(({ role }) => role === 'master')) return { beforeUpgrade: [], last: [] }
@@ -45,14 +48,20 @@ export function planSettings(
         const reason =
           (fields.length > 0 && `changes ${andList(fields)}`) ||
           (own?.isConfiguring && 'a settings change is unfinished') ||
-          (inherits && "it has another master's manifests")
+          (inherits && "it has another master's manifests") ||
+          (drift.has(name) && `applies the settings again: ${drift.get(name)}`)
         if (!reason) return []
         const meanwhile = role === 'master' && { votersMeanwhile: count - 1 }
         const where = `${role} ${name}`
         return [{ action: 'configure-host', nodes: [name], where, reason, votersAfter: count, ...meanwhile }]
       })
   }
-  const { kubeadm, kubeProxy } = clusterSteps(declared, observed, upgrade.length > 0 ? voters : votersAfter)
+  const { kubeadm, kubeProxy } = clusterSteps(
+    declared,
+    observed,
+    upgrade.length > 0 ? voters : votersAfter,
+    drift.get(kubeProxySubject),
+  )
   const phase = (early: boolean): ConvertStep[] => {
     const isTurn = early === upgrade.length > 0
     return [
@@ -69,6 +78,7 @@ function clusterSteps(
   declared: Declared,
   observed: ObservedCluster | undefined,
   votersAfter: number,
+  proxyDrift: string | undefined,
 ): Record<'kubeadm' | 'kubeProxy', ConvertStep[]> {
   const { controlPlane, kubeProxy } = observed?.recorded ?? {}
   const digest = controlPlaneDigest(fingerprintOf(declared, groupOf(declared.cluster, 'master')))
@@ -87,10 +97,20 @@ function clusterSteps(
       'so that `kubeadm upgrade` writes the same manifests',
     ),
     kubeProxy: step(
-      hasProxy && kubeProxyDigest(fields) !== kubeProxy?.digest,
+      hasProxy && (kubeProxyDigest(fields) !== kubeProxy?.digest || proxyDrift !== undefined),
       'configure-kube-proxy',
       'kube-proxy',
-      `${names.length > 0 ? `changes ${andList(names)}; ` : ''}it restarts on one node at a time`,
+      [names.length > 0 && `changes ${andList(names)}`, proxyDrift, 'it restarts on one node at a time']
+        .filter(Boolean)
+        .join('; '),
     ),
   }
 }
+
+/** Restoring lost settings restarts components, so it waits for a healthy cluster, and never holds up a repair. Pure. */
+export const mayRestoreSettings = ({ nodes }: ObservedCluster, others: readonly ConvertStep[]): boolean =>
+  others.length === 0 &&
+  nodes.every(
+    ({ member, memberError, unreachable, stopped }) =>
+      !stopped?.length && !(member && (memberError || unreachable)),
+  )

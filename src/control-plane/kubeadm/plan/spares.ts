@@ -1,16 +1,15 @@
 import { error, type Problem, warning } from '../../../base/errors.ts'
 import { certificateNames } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
-import { type HostNode, hasControlPlane, hostPortOf } from '../../../core/plan/host-node.ts'
-import type { Manifests } from '../../../kube/kubeadm/static-pod.ts'
+import { type HostNode, hostPortOf } from '../../../core/plan/host-node.ts'
 import { masterNames } from '../../../spec/host-roles.ts'
 import type { ClusterSpec, CurrentHost, HostSpec } from '../../../spec/types.ts'
 import { clusterIn } from '../host/settings.ts'
-import { fingerprintsOf } from '../manifests/fingerprint.ts'
 import { kubeVipFor, obsoleteKubeVip } from '../manifests/kube-vip.ts'
 import type { Access } from '../observe/access.ts'
 import type { HostsObservation } from '../observe/hosts.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
+import { spareFindings } from '../observe/spares.ts'
 import { unfinishedRotation } from '../pki/rotation-record.ts'
 import { reachableHosts, stepOn } from './agents.ts'
 
@@ -27,13 +26,12 @@ function hasCurrentKubeVip(observed: ObservedCluster, node: HostNode): boolean {
 
 /** The spares whose keys, certificates, manifests and files match a current master's. Changes nothing. */
 export async function currentSpares(
-  { hostOf }: Pick<Access, 'hostOf'>,
+  access: Pick<Access, 'hostOf'>,
   cluster: ClusterSpec<CurrentHost>,
   observed: ObservedCluster,
 ): Promise<string[]> {
-  const { nodes, facts } = observed
   const needed = certificateNames(observed, [], cluster.spec.balancer)
-  const prepared = nodes.filter(
+  const prepared = observed.nodes.filter(
     (node) =>
       sparesIn(cluster).includes(node.name) &&
       node.hasSpareManifests &&
@@ -42,17 +40,8 @@ export async function currentSpares(
       node.expiring.length === 0 &&
       needed.every((name) => node.certificateNames.includes(name)),
   )
-  if (prepared.length === 0) return []
-  const fingerprint = (node: HostNode, manifests: Manifests = {}): Promise<string | undefined> =>
-    fingerprintsOf(hostOf(node.name, node.internalIp), manifests).then(
-      (found) => found.fingerprint,
-      () => undefined,
-    )
-  const [ofMasters, ofSpares] = await Promise.all([
-    Promise.all(nodes.filter(hasControlPlane).map((node) => fingerprint(node, facts.get(node.name)?.pods))),
-    Promise.all(prepared.map((node) => fingerprint(node, facts.get(node.name)?.sparePods))),
-  ])
-  return namesOf(prepared.filter((_, at) => ofSpares[at] && ofMasters.includes(ofSpares[at])))
+  const outdated = (await spareFindings(access, observed, prepared)).map(({ subject }) => subject)
+  return namesOf(prepared).filter((name) => !outdated.includes(name))
 }
 
 /**

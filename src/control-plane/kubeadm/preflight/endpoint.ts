@@ -1,8 +1,8 @@
-import { isIP } from 'node:net'
 import { error, type Problem, warning } from '../../../base/errors.ts'
 import { apiRoute } from '../../../core/plan/api-route.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
 import { type HostNode, hostPortOf, isManaged, isMaster } from '../../../core/plan/host-node.ts'
+import { canCertify } from '../../../kube/kubeadm/cluster-configuration.ts'
 import { flagIn, hostIn } from '../../../kube/kubeadm/static-pod.ts'
 import { usesProxy } from '../../../kube/network/no-proxy.ts'
 import { andList } from '../../../spec/nearest.ts'
@@ -93,10 +93,6 @@ export const unreachedProblems = ({ endpoint, nodes, usingOldAddress }: Observed
     )
 
 const servedCertificate = '/etc/kubernetes/pki/apiserver.crt'
-
-/** What kubeadm accepts in `certSANs`. */
-const canCertify = (name: string): boolean =>
-  isIP(name) !== 0 || /^(\*\.)?[a-z\d]([a-z\d-]*[a-z\d])?(\.[a-z\d]([a-z\d-]*[a-z\d])?)*$/i.test(name)
 
 /** kubeadm reissues these masters' certificates, and clients must accept the new ones. Pure. */
 export function certificateProblems({ nodes, facts }: Observed, certified: readonly string[]): Problem[] {

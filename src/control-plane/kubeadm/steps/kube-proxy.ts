@@ -64,6 +64,8 @@ export async function configureKubeProxy(context: StepContext): Promise<void> {
     await record(good.recorded)
     throw settingsFailed(problem, problems)
   }
+  for (const { name } of nodes.filter(({ notReady }) => notReady))
+    context.warn(`kube-proxy on ${name} gets its settings at its next start, because that node is not ready`)
   await recordProxyConfig(api)
   const digest = kubeProxyDigest(fields)
   await record(digest ? { ...smokeTest, digest } : undefined)

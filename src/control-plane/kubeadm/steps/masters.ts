@@ -4,7 +4,7 @@ import { untilClear } from '../../../base/until.ts'
 import { apiRoute, namesToCertify } from '../../../core/plan/api-route.ts'
 import { asMaster, type HostNode, masterManifests, taintsNewMasters } from '../../../core/plan/host-node.ts'
 import type { Node } from '../../../kube/api/objects.ts'
-import { withMasters } from '../../../kube/kubeadm/cluster-configuration.ts'
+import { withEtcdNames, withMasters } from '../../../kube/kubeadm/cluster-configuration.ts'
 import { markNode, nodePath, whyNotReady } from '../../../kube/kubeadm/nodes.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { imagesIn, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
@@ -12,9 +12,10 @@ import type { KubeadmInput } from '../agent/master/kubeadm.ts'
 import { editsFileOn } from '../host/facts.ts'
 import { inheritedEditsFile, keyHistoryFile } from '../host/paths.ts'
 import { kubeVipFor, obsoleteKubeVip } from '../manifests/kube-vip.ts'
-import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
+import { clusterKeys, compareFiles, listNeeded, readNeeds, staleCopies } from '../manifests/needed-files.ts'
 import { manifestsFor, masterHost, peerUrl } from '../manifests/new-manifests.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
+import { sharedNames } from '../observe/spares.ts'
 import { restartKubeProxy, routeApi } from './endpoint.ts'
 import { restartKubelet } from './kubelet.ts'
 import {
@@ -32,8 +33,9 @@ function kubeadmInput(
   { name, address }: HostNode,
 ): KubeadmInput {
   const names = namesToCertify(observed, wanted, cluster.spec.balancer)
+  const ofEtcd = { server: sharedNames(observed, 'etcd server'), peer: sharedNames(observed, 'etcd peer') }
   return {
-    configuration: withMasters(observed.configuration, observed.endpoint, names),
+    configuration: withEtcdNames(withMasters(observed.configuration, observed.endpoint, names), ofEtcd),
     identity: { name, address, port: observed.endpoint.port },
   }
 }
@@ -92,17 +94,17 @@ export async function copyFromMaster(
   const edits = editsFileOn(observed.facts.get(source.name))
   const needs = await readNeeds(model.host, source.pods, edits)
   const master = { name: source.name, host: model.host, files: await listNeeded(model.host, needs) }
-  const { copies, blanks, problems } = await compareFiles(
-    needs,
-    master,
-    host,
-    observed.facts.get(node.name)?.copied ?? [],
-  )
+  const copied = observed.facts.get(node.name)?.copied ?? []
+  const { copies, blanks, problems } = await compareFiles(needs, master, host, copied)
   if (problems.length > 0) throw new InvalidInputError(`${node.name} cannot become a master`, problems)
   if (copies.length > 0)
     await agents.run(host, 'write-files', {
       files: await agents.run(model.host, 'read-files', { paths: copies }),
     })
+  if (!node.member && copied.length > 0) {
+    const stale = staleCopies(needs, master.files, await listNeeded(host, needs), copied)
+    if (stale.length > 0) await host.run(['rm', '-f', '--', ...stale])
+  }
   const generated = [...blanks, ...kubeVipFor(observed, node).files]
   if (generated.length > 0) await agents.run(host, 'write-files', { files: generated })
   // Hidden instead of deleted, because a former master's manifest is the administrator's.

@@ -56,7 +56,9 @@ export async function configureHosts(context: StepContext, names: readonly strin
     const role = context.wanted.includes(name) ? 'master' : 'node'
     const observed = role === 'master' ? await untilOthersWork(context, name) : await context.observe()
     const stored = await storedSettings(context, role)
-    const fields = changedSettings(observed.facts.get(name)?.fingerprint, stored.fingerprint)
+    const changed = changedSettings(observed.facts.get(name)?.fingerprint, stored.fingerprint)
+    // If the same settings are applied again, any of them may have been lost.
+    const fields = changed.length > 0 ? changed : Object.keys(stored.fingerprint ?? {})
     const changes = (...some: string[]): boolean => some.some((field) => fields.includes(field))
     for (const one of nodesNamed(context, observed, [name])) {
       const hasPeers =

@@ -14,12 +14,14 @@ import { type CheckContext, createCheckContext } from '../../checks/context.ts'
 import { sameData } from '../../checks/etcd-data.ts'
 import { apiChecks } from '../../checks/list.ts'
 import { runChecks, waitForChecks } from '../../checks/run.ts'
+import { declaresSettings } from '../../checks/settings/machines.ts'
 import type { Upkeep } from '../../control-plane.ts'
 import { agentsReport, automaticActions, noManifestCopies, noRepairs, workloadsRun } from './agents.ts'
 import { recentBackups } from './backups.ts'
 import { spaceOnDisks } from './etcd.ts'
 import { clusterChecks } from './list.ts'
 import { mastersReady } from './nodes.ts'
+import { settingsInEffect } from './settings.ts'
 import { nothingUnfinished } from './unfinished.ts'
 import { volumeZones } from './volume-zones.ts'
 
@@ -62,6 +64,7 @@ export async function checkSeats(
         automaticActions,
         noManifestCopies,
         workloadsRun,
+        ...(declaresSettings(declaration) ? [settingsInEffect(at.store)] : []),
         ...apiChecks,
         recentBackups,
         ...addonChecks(context.declaration),

@@ -127,7 +127,7 @@ async function applyDraft(journal: Journal, draft: Draft, { fingerprint }: Setti
   if (draft.restartsKubelet) journal.units.push('kubelet')
   await save(journal)
   for (const path of draft.inherited) await change(path, undefined)
-  await configureMachine(draft.applied.files, draft.applied.sysctls)
+  await configureMachine(draft.applied.files, draft.applied.sysctls, { restoresSysctls: true })
   if (draft.restartsKubelet) await tryKubelet(workedBefore(journal))
   const made = Object.entries(draft.made)
   for (const [path, text] of made) if (text !== undefined) await change(path, text)
