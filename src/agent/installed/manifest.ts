@@ -49,6 +49,9 @@ export const pathOf = (manifest: Manifest): string => `${collectionOf(manifest)}
 
 export const isWorkload = ({ kind }: Manifest): boolean => kind === 'Deployment' || kind === 'DaemonSet'
 
+/** On kube-proxy's pods: a digest of the declared fields that they started with. */
+export const settingsAnnotation = 'holdfast.dev/settings'
+
 export const systemNamespace = 'kube-system'
 
 /** Uses kubeadm's formatting, so that line merges also work on YAML that kubeadm wrote for earlier releases. */

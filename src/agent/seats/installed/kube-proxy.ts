@@ -1,10 +1,13 @@
 import { kubeProxyConfiguration, type MasterFacts } from '../../../kube/config/kubeadm-config.ts'
 import { digestOf, mergeFields } from '../../../spec/settings/of-group.ts'
 import { account, allowReading, bind, kubeadmTokens, serviceAccount } from '../../installed/access.ts'
-import { configMap, type Manifest, systemNamespace, yamlText } from '../../installed/manifest.ts'
-
-/** On the pods: a digest of the declared fields that they started with. */
-export const settingsAnnotation = 'holdfast.dev/settings'
+import {
+  configMap,
+  type Manifest,
+  settingsAnnotation,
+  systemNamespace,
+  yamlText,
+} from '../../installed/manifest.ts'
 
 const name = 'kube-proxy'
 const labels = { 'k8s-app': name }

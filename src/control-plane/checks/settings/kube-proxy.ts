@@ -1,7 +1,6 @@
 import { isTakenOver } from '../../../agent/installed/decide.ts'
 import { configurationIn } from '../../../agent/installed/embedded.ts'
-import type { Found } from '../../../agent/installed/manifest.ts'
-import { settingsAnnotation } from '../../../agent/seats/installed/kube-proxy.ts'
+import { type Found, settingsAnnotation } from '../../../agent/installed/manifest.ts'
 import { type ConfigMap, type DaemonSet, isReady, type Pod } from '../../../kube/api/objects.ts'
 import { fieldDifferences } from '../../../kube/settings/compare.ts'
 import { counted } from '../../../spec/nearest.ts'
