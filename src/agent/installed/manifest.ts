@@ -20,6 +20,8 @@ export interface Component {
   isOn: boolean
   /** In the order in which they are created. */
   manifests: readonly Manifest[]
+  /** Fields from the cluster spec, by the key of the ConfigMap file that holds them. They override edits. */
+  declared?: Record<string, Record<string, unknown>> | undefined
 }
 
 /** Who set which fields of an object. */
@@ -46,6 +48,9 @@ export function collectionOf({ apiVersion, kind, metadata }: Manifest): string {
 export const pathOf = (manifest: Manifest): string => `${collectionOf(manifest)}/${manifest.metadata.name}`
 
 export const isWorkload = ({ kind }: Manifest): boolean => kind === 'Deployment' || kind === 'DaemonSet'
+
+/** On kube-proxy's pods: a digest of the declared fields that they started with. */
+export const settingsAnnotation = 'holdfast.dev/settings'
 
 export const systemNamespace = 'kube-system'
 

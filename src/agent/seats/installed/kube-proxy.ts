@@ -1,7 +1,13 @@
 import { kubeProxyConfiguration, type MasterFacts } from '../../../kube/config/kubeadm-config.ts'
 import { digestOf, mergeFields } from '../../../spec/settings/of-group.ts'
 import { account, allowReading, bind, kubeadmTokens, serviceAccount } from '../../installed/access.ts'
-import { configMap, type Manifest, systemNamespace, yamlText } from '../../installed/manifest.ts'
+import {
+  configMap,
+  type Manifest,
+  settingsAnnotation,
+  systemNamespace,
+  yamlText,
+} from '../../installed/manifest.ts'
 
 const name = 'kube-proxy'
 const labels = { 'k8s-app': name }
@@ -86,7 +92,7 @@ function daemonSet(version: string, settings: string | undefined): Manifest {
       // It has no readiness probe, so without this a pod that crashes would count as ready, and all would be replaced.
       ...(settings && { minReadySeconds: 10 }),
       template: {
-        metadata: { labels, ...(settings && { annotations: { 'holdfast.dev/settings': settings } }) },
+        metadata: { labels, ...(settings && { annotations: { [settingsAnnotation]: settings } }) },
         spec: pod,
       },
     },
