@@ -98,7 +98,7 @@ export const errorCodes = {
       'Holdfast did not create these hosts and deletes nothing there; see `host release`',
     ],
     'settings-failed':
-      'a component on an existing host failed with the new [settings](hosts.md#settings), so they were rolled back',
+      'declared settings are [not in effect](settings.md#how-settings-are-read-back), or an existing host failed with them and [rolled them back](hosts.md#settings)',
     'node-not-back': 'a node on an existing host did not become ready after its upgrade or reboot',
     'patch-failed':
       'the [patch](rebooting.md#patches) of `host reboot` failed or replaced kubelet, so the host was not rebooted',

@@ -40,15 +40,18 @@ export function registerUpdate(program: CliCommand, cli: Cli): void {
     .runOnCluster(async (name, options: UpdateOptions) => {
       await planOrApply(cli, options, async (operation, apply) => {
         const { admin = false } = options
+        const request = { restoresSettings: true }
         if (apply) {
           const { applyCluster } = await import('../../operations/cluster/apply.ts')
           return applyCluster(operation, name, {
+            ...request,
             drain: drainSettings(options),
             wait: admin,
             completeWithinMs: options.validationTimeout,
           })
         }
-        const plan = await (await import('../../operations/cluster/plan.ts')).planCluster(operation, name)
+        const { planCluster } = await import('../../operations/cluster/plan.ts')
+        const plan = await planCluster(operation, name, request)
         const flags = flagWords({ admin })
         return { ...plan, command: `update cluster ${name}${drainWords(options)}${flags} --yes` }
       })

@@ -28,11 +28,11 @@ export type Verdict =
 const isSteady = ({ steadyAtMs }: PodStatus, nowMs: number): boolean =>
   steadyAtMs <= nowMs || steadyAtMs - nowMs > steadyAfterMs.crash
 
-/** @param isLast no step follows, so Holdfast's own rollouts have to finish */
+/** @param awaitsRollouts Holdfast's own rollouts have to finish */
 export function compareWorkload(
   before: RecordedWorkload,
   now: WorkloadStatus | undefined,
-  { nowMs, isLast }: { nowMs: number; isLast: boolean },
+  { nowMs, awaitsRollouts }: { nowMs: number; awaitsRollouts: boolean },
 ): Verdict {
   if (!now) return { state: 'deleted' }
   const isRedeployed = now.revision !== before.revision
@@ -46,7 +46,9 @@ export function compareWorkload(
   if (ready < required) return { state: 'short', ready, required }
   const steady = now.pods?.filter((pod) => pod.isReady && isSteady(pod, nowMs)).length ?? ready
   if (steady < required && !before.wasCrashing) return { state: 'unsteady', ready: steady, required }
-  return { state: isLast && isRedeployed && now.isRollingOut && missing === 0 ? 'rolling-out' : 'fine' }
+  return {
+    state: awaitsRollouts && isRedeployed && now.isRollingOut && missing === 0 ? 'rolling-out' : 'fine',
+  }
 }
 
 export interface NodeResult {

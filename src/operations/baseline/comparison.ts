@@ -113,7 +113,9 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
     let deadline = performance.now() + timeoutMs
     for (;;) {
       const beganMs = performance.now()
-      const found = await withApi((api) => comparer.poll(api, baseline, recovered, isLast)).catch(messageOf)
+      const found = await withApi((api) =>
+        comparer.poll(api, baseline, recovered, isLast && context.awaitsRollouts),
+      ).catch(messageOf)
       if (comparer.updatedPods() > updatedPods) {
         updatedPods = comparer.updatedPods()
         isTested = false

@@ -16,6 +16,8 @@ export interface Change {
   isRepair?: boolean
   /** The Helm releases that it touches, as `NAMESPACE/NAME`. */
   releases?: readonly string[]
+  /** Whether the last comparison waits until add-ons have replaced all their pods. Default: true. */
+  awaitsRollouts?: boolean
   /** How long a regression may last. Default: as in `operation.comparison`, or else 10 minutes. */
   timeoutMs?: number | undefined
 }
@@ -25,6 +27,7 @@ export interface GuardContext extends Pick<Change, 'cluster'> {
   broken: readonly string[]
   releases: readonly string[]
   timeoutMs: number
+  awaitsRollouts: boolean
   withApi<T>(action: (api: KubeApi) => Promise<T>): Promise<T>
   /** Names something that could not be checked, once for each topic. */
   warnOnce(message: string, topic?: string): void
@@ -33,13 +36,14 @@ export interface GuardContext extends Pick<Change, 'cluster'> {
 const defaultTimeoutMs = 10 * 60_000
 
 export function contextOf(operation: Operation, change: Change): GuardContext {
-  const { cluster, broken = [], releases = [] } = change
+  const { cluster, broken = [], releases = [], awaitsRollouts = true } = change
   const warned = new Set<string>()
   return {
     operation,
     cluster,
     broken,
     releases,
+    awaitsRollouts,
     timeoutMs: change.timeoutMs ?? operation.comparison?.timeoutMs ?? defaultTimeoutMs,
     withApi: (action) => withAdminApi(cluster(), action, apiLimits),
     warnOnce(message, topic = message) {

@@ -20,7 +20,9 @@ export function guardSteps(
   {
     drain: given,
     ...change
-  }: Pick<Change, 'broken' | 'isRepair' | 'timeoutMs'> & { drain: DrainSettings | undefined },
+  }: Pick<Change, 'broken' | 'isRepair' | 'timeoutMs' | 'awaitsRollouts'> & {
+    drain: DrainSettings | undefined
+  },
 ): Guarded {
   const drain = { ...given, stop: operation.stop }
   if (drain.cloudOnly) {

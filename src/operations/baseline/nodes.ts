@@ -12,8 +12,6 @@ import { describeFailure } from './regression.ts'
 
 /** Each attempt creates a namespace. */
 const pauseMs = 5_000
-/** For a change that is not tied to a node. */
-const sampleSize = 3
 
 type Known = Pick<Baseline, 'nodes' | 'passed' | 'changed'>
 
@@ -21,7 +19,7 @@ export interface TestRequest {
   names: readonly string[]
   /** Also tests the nodes that have joined since the baseline. */
   withNew?: boolean
-  /** Tests a few nodes even if none has changed. */
+  /** Tests a sample even if none has changed. */
   withSample?: boolean
 }
 
@@ -107,7 +105,7 @@ export function openNodeTester({ operation, cluster, broken, warnOnce }: GuardCo
       ]
       wanted = due.flatMap(({ name, leftOut }) => (leftOut === 'not Ready' ? [] : name))
       const others = usable(all).filter((node) => !due.includes(node))
-      const peers = own.length > 0 ? 1 : withSample ? sampleSize : 0
+      const peers = own.length > 0 ? 1 : withSample ? maxNodes : 0
       return [...own, ...sample(mostTrusted(others, known, peers), peers, round)]
     }
     round += 1

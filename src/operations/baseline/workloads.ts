@@ -35,7 +35,7 @@ export interface WorkloadComparer {
     api: KubeApi,
     baseline: Pick<Baseline, 'workloads'>,
     recovered: Set<string>,
-    isLast: boolean,
+    awaitsRollouts: boolean,
   ): Promise<Lagging[]>
   /** The workloads that someone else has deleted or redeployed, as of the last poll. */
   readonly foreign: Map<string, 'deleted' | 'redeployed'>
@@ -51,7 +51,7 @@ export function openComparer(seen: ReadonlyMap<string, ObservedWorkload>): Workl
   return {
     foreign,
     updatedPods: () => [...updated.values()].reduce((sum, count) => sum + count, 0),
-    async poll(api, baseline, recovered, isLast) {
+    async poll(api, baseline, recovered, awaitsRollouts) {
       const observed = await readWorkloads(api)
       const open = Object.entries(baseline.workloads).filter(([key]) => !recovered.has(key))
       const touched = open.flatMap(([key, { wasCrashing }]) => {
@@ -65,7 +65,7 @@ export function openComparer(seen: ReadonlyMap<string, ObservedWorkload>): Workl
       const nowMs = Date.now()
       return open.flatMap(([key, before]): Lagging[] => {
         const workload = observed.get(key)
-        const verdict = compareWorkload(before, workload, { nowMs, isLast })
+        const verdict = compareWorkload(before, workload, { nowMs, awaitsRollouts })
         const { state } = verdict
         foreign.delete(key)
         if (!workload) {

@@ -18,6 +18,7 @@ import { journalled } from '../journal.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
 import { type Cluster, clusterOf, type Operation } from '../operation.ts'
 import { type Act, runSteps } from '../run-steps.ts'
+import { confirmSettings } from '../settings/confirm.ts'
 import { pruneSettings } from '../settings/known-good.ts'
 import { actOn } from './act.ts'
 import { throwOnProblems } from './create.ts'
@@ -44,6 +45,7 @@ export interface ApplyOptions
     | 'taints'
     | 'keepsDestination'
     | 'keepsCharts'
+    | 'restoresSettings'
   > {
   /** Waits until every check passes. A plan that replaces machines always waits for them. */
   wait?: boolean
@@ -138,15 +140,20 @@ async function applyPlan(
   await pruneBackups(operation, cluster)
   await cloud.refreshNetwork?.(cluster.name)
   const { lost = [] } = options
-  const { guard, drain } = (await staysRunning(operation, cluster, plan))
+  const isRunning = await staysRunning(operation, cluster, plan)
+  const { guard, drain } = isRunning
     ? guardSteps(operation, cluster, plan.steps, {
         drain: options.drain,
         broken: [...plan.roll.broken, ...lost],
         isRepair: lost.length > 0,
         timeoutMs: options.completeWithinMs,
+        awaitsRollouts: options.wait ?? false,
       })
     : { guard: undefined, drain: { ...options.drain, stop: operation.stop } }
+  // The machines of a new cluster have yet to boot.
+  const confirm = async (): Promise<unknown> => isRunning && confirmSettings(operation, plan, options)
   if (plan.steps.length === 0) {
+    await confirm()
     await guard?.finish()
     return false
   }
@@ -192,12 +199,10 @@ async function applyPlan(
       },
       after: async () => {
         if (drain.cloudOnly) return
+        const waiting = { waitMs: timeoutMs, mustPass: true, withCharts: hasCharts }
         if (begun) await requireReady(cluster.name, gate.pass('end', timeoutMs))
-        else if (options.wait)
-          await requireReady(
-            cluster.name,
-            validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true, withCharts: hasCharts }),
-          )
+        else if (options.wait) await requireReady(cluster.name, validateCluster(operation, cluster, waiting))
+        await confirm()
       },
     })
     await pruneSettings(store, plan.settings.declaration, () => cloud.observe(cluster.name))

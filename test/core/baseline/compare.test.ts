@@ -54,7 +54,7 @@ test.each([
 ])('when %s', (_, former, present, state) => {
   const now = { ...before, isRollingOut: false, ...present }
 
-  expect(compareWorkload({ ...before, ...former }, now, { nowMs, isLast: true }).state).toBe(state)
+  expect(compareWorkload({ ...before, ...former }, now, { nowMs, awaitsRollouts: true }).state).toBe(state)
 })
 
 test('a rerun keeps the higher count, even after a restart of the workload, and adds new workloads', () => {
