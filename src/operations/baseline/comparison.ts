@@ -158,7 +158,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
       if (testsNodes) await testNodes(isLast, progress)
       await awaitWorkloads(isLast, progress)
       // A new kube-proxy or pod network has only now reached every node.
-      if (isLast && !isTested) await testNodes(isLast, progress)
+      if (isLast && !isTested && context.awaitsRollouts) await testNodes(isLast, progress)
     })
     if (!testsNodes) return
     hasPassed = true

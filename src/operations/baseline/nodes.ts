@@ -154,14 +154,17 @@ export function openNodeTester({ operation, cluster, broken, warnOnce }: GuardCo
 }
 
 /** The best peers have passed every test, and have not changed since. */
-function mostTrusted(
-  nodes: readonly SmokeTestNode[],
-  { passed, changed }: Known,
-  count: number,
-): SmokeTestNode[] {
+function mostTrusted(nodes: readonly SmokeTestNode[], known: Known, count: number): SmokeTestNode[] {
+  const { passed, changed } = known
   const working = nodes.filter(({ name }) => passed[name]?.length === nodeTests.length)
   const unchanged = working.filter(({ name }) => !changed.includes(name))
-  return [unchanged, working].find(({ length }) => length >= count) ?? [...nodes]
+  // Any other node may have been broken before.
+  const tested = nodes.filter(
+    ({ name }) => Object.hasOwn(passed, name) || changed.includes(name) || isNew(known, name),
+  )
+  return (
+    [unchanged, working].find(({ length }) => length >= count) ?? (tested.length > 0 ? tested : [...nodes])
+  )
 }
 
 function withoutPod(reason: string, hadPod: boolean): NodeResult {
