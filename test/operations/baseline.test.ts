@@ -160,6 +160,99 @@ test('the way back may take every node that the change has taken, but only while
   expect([back.patched, onward.patched]).toEqual([['a', 'b', 'c'], ['a']])
 })
 
+test('restarting a broken application does not let the rerun go on', async () => {
+  const { deploy, reboot } = await shop()
+  await reboot(['a', 'b'], () => deploy({ ready: ['b'], failing: ['a'] }))
+  deploy({ revision: '2', ready: ['b'], failing: ['a'] })
+
+  expect(await reboot(['b'])).toMatchObject({ patched: [], error: { code: 'regression' } })
+})
+
+test.each([
+  [{ instances: 2 }, 'regression'],
+  [{ instances: 0 }, undefined],
+  [undefined, undefined],
+])("an operator's pods are gone, and its resource has the spec %j: %s", async (spec, code) => {
+  const { world, reboot } = await shop()
+  const owner = {
+    apiVersion: 'db.example.com/v1',
+    kind: 'Database',
+    name: 'orders',
+    uid: 'u',
+    controller: true,
+  }
+  const ownerPath = '/apis/db.example.com/v1/namespaces/shop/databases/main'
+  world.objects.set('/apis/db.example.com/v1', {
+    resources: [{ kind: 'Database', name: 'databases', namespaced: true }],
+  })
+  world.objects.set('/api/v1/pods/main-1', {
+    metadata: { namespace: 'shop', ownerReferences: [{ ...owner, name: 'main' }] },
+    spec: { restartPolicy: 'Always', containers: [] },
+    status: { conditions: [{ type: 'Ready', status: 'True' }] },
+  })
+
+  const { error } = await reboot(['a'], () => {
+    world.objects.delete('/api/v1/pods/main-1')
+    if (spec) world.objects.set(ownerPath, { metadata: { uid: 'u' }, spec })
+  })
+
+  expect(error?.code).toBe(code)
+})
+
+test('the last node that takes pods is not cordoned again', async () => {
+  const { world, deploy, reboot, cordoned } = await shop()
+  for (const { spec } of world.nodes.slice(1)) spec.taints = [{ key: 'master', effect: 'NoSchedule' }]
+
+  const { error } = await reboot(['a'], () => deploy({ ready: ['a'], failing: ['a'] }))
+
+  expect([error?.code, cordoned()]).toEqual(['regression', []])
+})
+
+test('a node whose network was broken before does not fail its peer', async () => {
+  const { world, reboot } = await shop()
+  const isCutOff = (node: string) => node === 'a'
+  world.errorOf = (step, node) => (step === 'network' && isCutOff(node) ? 'timed out' : undefined)
+
+  const { error } = await reboot(['a'], () => {
+    world.errorOf = (step) => (step === 'network' ? 'timed out' : undefined)
+  })
+
+  expect(error).toBeUndefined()
+})
+
+test('a node that has just died is no part of the baseline', async () => {
+  const { world, deploy, reboot } = await shop()
+  for (const [name, time] of [
+    ['a', '00:00'],
+    ['b', '00:30'],
+  ])
+    world.objects.set(`/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/${name}`, {
+      metadata: { name, managedFields: [{ time: `2020-01-01T00:${time}Z` }] },
+    })
+  world.objects.set('/api/v1/pods/web-0', {
+    metadata: {
+      namespace: 'shop',
+      ownerReferences: [{ apiVersion: 'apps/v1', kind: 'Deployment', name: 'web' }],
+    },
+    spec: { nodeName: 'a' },
+    status: { conditions: [{ type: 'Ready', status: 'True' }] },
+  })
+
+  expect((await reboot(['c'], () => deploy({ ready: ['b'], failing: ['a'] }))).error).toBeUndefined()
+})
+
+test('a revert neither stops nor leaves its nodes cordoned, but reports at the end', async () => {
+  const { world, reboot, cordoned } = await shop()
+  const breakServices = () => {
+    world.errorOf = (step) => (step === 'service' ? 'refused' : undefined)
+  }
+
+  const { patched, error } = await reboot(['a', 'b', 'c'], breakServices, { isRepair: true })
+
+  expect([patched, error?.code]).toEqual([['a', 'b', 'c'], 'regression'])
+  expect(cordoned().length).toBeLessThan(3)
+})
+
 test('a regression in the last step fails the command, and the next one too', async () => {
   const { deploy, reboot } = await shop()
 

@@ -8,8 +8,12 @@ export interface RecordedWorkload {
   revision: string
   desired: number
   ready: number
-  /** One of its containers had crashed shortly before. */
-  wasCrashing?: boolean | undefined
+  /** How many of its pods had crashed shortly before. */
+  crashing?: number | undefined
+  /** Of an operator's resource. Its pods are counted, and it is read if some are missing. */
+  apiVersion?: string | undefined
+  /** The change has stopped for it. A new revision then is an attempt to fix it, and has to succeed. */
+  hasRegressed?: boolean | undefined
   /** Holdfast installs it, so a new revision is part of the change. */
   isOwn?: boolean | undefined
 }
@@ -54,12 +58,14 @@ export interface Effect {
  * count as normal. Pure.
  */
 export function resumedBaseline(stored: Baseline, now: Pick<Baseline, 'workloads'>): Baseline {
+  // An operator's resource may have lost all its pods.
+  const owners = Object.entries(stored.workloads).filter(([, { apiVersion }]) => apiVersion)
   const workloads = Object.entries(now.workloads).map(([key, present]): [string, RecordedWorkload] => {
     const former = stored.workloads[key]
     const higher = former && former.ready >= present.ready ? former : present
     return [key, { ...higher, isOwn: former?.isOwn || present.isOwn }]
   })
-  return { ...stored, workloads: Object.fromEntries(workloads) }
+  return { ...stored, workloads: Object.fromEntries([...owners, ...workloads]) }
 }
 
 /** A node outside the sample, such as a new one, has to pass the tests that passed on any node. Pure. */

@@ -36,16 +36,19 @@ export function compareWorkload(
 ): Verdict {
   if (!now) return { state: 'deleted' }
   const isRedeployed = now.revision !== before.revision
-  if (isRedeployed && !before.isOwn) return { state: 'redeployed' }
+  if (isRedeployed && !before.isOwn && !before.hasRegressed) return { state: 'redeployed' }
   // An autoscaler may remove replicas, and those that were missing before may stay missing.
   const missing = Math.max(0, before.desired - before.ready)
-  const required = Math.min(before.ready, now.desired - missing)
-  // What crashed before may go on crashing, but it still has to be scheduled and start.
-  const ready =
-    before.wasCrashing && now.pods ? now.pods.filter(({ hasStarted }) => hasStarted).length : now.ready
+  const required = Math.min(before.ready, now.desired, Math.max(1, now.desired - missing))
+  // As many pods as crashed before may go on crashing, but they still have to be scheduled and start.
+  const count = (works: (pod: PodStatus) => boolean): number | undefined =>
+    now.pods &&
+    now.pods.filter(works).length +
+      Math.min(before.crashing ?? 0, now.pods.filter((pod) => pod.hasStarted && !works(pod)).length)
+  const ready = (before.crashing ? count(({ isReady }) => isReady) : undefined) ?? now.ready
   if (ready < required) return { state: 'short', ready, required }
-  const steady = now.pods?.filter((pod) => pod.isReady && isSteady(pod, nowMs)).length ?? ready
-  if (steady < required && !before.wasCrashing) return { state: 'unsteady', ready: steady, required }
+  const steady = count((pod) => pod.isReady && isSteady(pod, nowMs)) ?? ready
+  if (steady < required) return { state: 'unsteady', ready: steady, required }
   return {
     state: awaitsRollouts && isRedeployed && now.isRollingOut && missing === 0 ? 'rolling-out' : 'fine',
   }
@@ -64,16 +67,22 @@ export interface NodeFailure {
 }
 
 /** The tests with this result that had passed before. */
-export const resultsDue = (
+export function resultsDue(
   baseline: Pick<Baseline, 'passed'>,
   results: ReadonlyMap<string, NodeResult>,
   wanted: 'warning' | 'failed',
-): NodeFailure[] =>
-  [...results].flatMap(([node, { tests }]) =>
-    testsDueOn(baseline, node).flatMap((test) =>
-      tests[test].result === wanted ? [{ node, test, reason: tests[test].reason }] : [],
-    ),
+): NodeFailure[] {
+  // Other nodes cannot reach one whose network was broken before either.
+  const isCutOff = [...results].some(
+    ([node, { tests }]) =>
+      tests.network.result === 'failed' && !testsDueOn(baseline, node).includes('network'),
   )
+  return [...results].flatMap(([node, { tests }]) =>
+    testsDueOn(baseline, node)
+      .filter((test) => tests[test].result === wanted && !(isCutOff && test === 'network'))
+      .map((test) => ({ node, test, reason: tests[test].reason })),
+  )
+}
 
 /**
  * The failures that keep a node cordoned. The others may come from the cordon itself, because the only pod of a webhook

@@ -18,6 +18,8 @@ export interface ObservedWorkload extends WorkloadStatus {
   version: string
   /** How many pods have its newest template. */
   updated: number
+  /** Set if its pods were counted, because an operator owns them. */
+  apiVersion?: string | undefined
   /** Undefined if `pods` is set already. */
   selector?: LabelSelector | undefined
   /** Holdfast or kubeadm installs it. */
@@ -40,7 +42,7 @@ export const acceptsOutage = (object: Pick<Pod, 'metadata'> | undefined): boolea
 
 /** @returns them by `NAMESPACE/KIND/NAME` */
 export async function readWorkloads(api: Source): Promise<Map<string, ObservedWorkload>> {
-  const [ofPods, ...ofControllers] = await Promise.all([
+  const [others, ...ofControllers] = await Promise.all([
     readOtherWorkloads(api),
     ...controllerKinds.map((kind) =>
       collect(api, `/apis/apps/v1/${kind.toLowerCase()}s`, (one: Deployment) =>
@@ -48,7 +50,7 @@ export async function readWorkloads(api: Source): Promise<Map<string, ObservedWo
       ),
     ),
   ])
-  return new Map([...ofPods, ...ofControllers.flat()])
+  return new Map([...others, ...ofControllers.flat()])
 }
 
 function ofController(kind: string, object: Deployment): [string, ObservedWorkload] {
@@ -87,33 +89,48 @@ function ofController(kind: string, object: Deployment): [string, ObservedWorklo
 export const isActive = ({ metadata, status }: Pod): boolean =>
   !metadata?.deletionTimestamp && !['Succeeded', 'Failed'].includes(status?.phase ?? '')
 
-/** Pods that an operator or a plain ReplicaSet owns. There is no common field for the desired count, so it is theirs. */
+/** A Node owns its static pods, which the control plane's checks cover. Longhorn has an InstanceManager for each node. */
+const boundToNodes = ['InstanceManager', 'Node']
+
+/** The controller of a pod that is meant to keep running. */
+export const controllerOf = (pod: Pod) =>
+  pod.spec?.restartPolicy === 'Always' && isActive(pod)
+    ? pod.metadata?.ownerReferences?.find(
+        ({ controller, kind }) => controller && !boundToNodes.includes(kind),
+      )
+    : undefined
+
+/** A workload whose pods are counted. */
+export const ofPods = (namespace: string, uid: string, pods: readonly PodStatus[]): ObservedWorkload => ({
+  namespace,
+  uid,
+  revision: uid.slice(0, 8),
+  version: '',
+  desired: pods.length,
+  ready: pods.filter(({ isReady }) => isReady).length,
+  updated: pods.length,
+  isRollingOut: false,
+  isInstalled: false,
+  acceptsOutage: false,
+  pods,
+})
+
+/** Pods that an operator or a plain ReplicaSet owns. */
 async function readOtherWorkloads(api: Source): Promise<[string, ObservedWorkload][]> {
   const pods = await collect(api, otherPods, (pod: Pod) => {
-    const { namespace = '', ownerReferences } = pod.metadata ?? {}
-    const owner = ownerReferences?.find(({ controller }) => controller)
-    // A Node owns its static pods, which the control plane's checks cover.
-    if (!owner || owner.kind === 'Node' || pod.spec?.restartPolicy !== 'Always' || !isActive(pod)) return []
-    const key = workloadKey(namespace, owner)
-    return [{ key, namespace, uid: owner.uid, accepts: acceptsOutage(pod), status: statusOf(pod) }]
+    const [owner, namespace = ''] = [controllerOf(pod), pod.metadata?.namespace]
+    return owner ? [{ namespace, owner, accepts: acceptsOutage(pod), status: statusOf(pod) }] : []
   })
-  return [...Map.groupBy(pods, ({ key }) => key)].map(([key, own]) => {
-    const { namespace = '', uid = '' } = own[0] ?? {}
+  return [...Map.groupBy(pods, ({ namespace, owner }) => workloadKey(namespace, owner))].map(([key, own]) => {
+    const { namespace = '', owner } = own[0] ?? {}
+    const counted = ofPods(
+      namespace,
+      owner?.uid ?? '',
+      own.map(({ status }) => status),
+    )
     return [
       key,
-      {
-        namespace,
-        uid,
-        revision: uid.slice(0, 8),
-        version: '',
-        desired: own.length,
-        ready: own.filter(({ status }) => status.isReady).length,
-        updated: own.length,
-        isRollingOut: false,
-        isInstalled: false,
-        acceptsOutage: own.some(({ accepts }) => accepts),
-        pods: own.map(({ status }) => status),
-      },
+      { ...counted, apiVersion: owner?.apiVersion, acceptsOutage: own.some(({ accepts }) => accepts) },
     ]
   })
 }

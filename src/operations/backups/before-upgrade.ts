@@ -1,8 +1,10 @@
 import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
 import { asStep, warn } from '../../base/events.ts'
 import { isMaster } from '../../core/plan/host-node.ts'
+import { mastersSetBy } from '../../core/plan/quorum-line.ts'
 import { compareVersions, versionBefore } from '../../core/plan/versions.ts'
 import type { Backup } from '../../state/backups/backup.ts'
+import { hasRun } from '../cluster/losses.ts'
 import type { Plan } from '../cluster/plan.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { takeBackups } from './backups.ts'
@@ -16,10 +18,16 @@ export const backupNote = 'etcd is backed up first, and the backup is verified.'
 
 const wantedBy = ({ settings }: Planned): string => settings.declaration.cluster.spec.kubernetesVersion
 
+const replacesMaster = (steps: Planned['steps']): boolean =>
+  steps.some((step) => step.action === 'replace-machine' && step.role === 'master')
+
+/** From then on, a master that fails comes back with the new version. */
+const setsMasters = (steps: Planned['steps']): boolean => steps.some((step) => mastersSetBy(step).length > 0)
+
 /** The version that the control planes leave, if this plan changes the first of them. */
 export async function versionLeftBy(operation: Operation, plan: Planned): Promise<string | undefined> {
   const { declared: cluster, steps } = plan
-  if (steps.some((step) => step.action === 'replace-machine' && step.role === 'master')) {
+  if (replacesMaster(steps) || (setsMasters(steps) && (await hasRun(operation, cluster.name)))) {
     const { machines } = await cluster.cloud.observe(cluster.name)
     const running = machines.flatMap(({ role, userData }) =>
       role === 'master' && userData ? userData.kubernetesVersion : [],
@@ -57,7 +65,10 @@ export async function backUpBeforeUpgrade(
     }
   } catch (cause) {
     operation.stop.throwIfAborted()
-    if (isRepair || compareVersions(wanted, from) < 0)
+    const isUnderWay = plan.steps.some(({ action }) =>
+      ['replace-machine', 'upgrade-control-plane'].includes(action),
+    )
+    if (isRepair || !isUnderWay || compareVersions(wanted, from) < 0)
       return warn(operation.report, `Continuing without a verified backup. ${messageOf(cause)}`)
     throw new HoldfastError(
       'backup-not-taken',

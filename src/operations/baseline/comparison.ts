@@ -1,17 +1,16 @@
-import { HoldfastError, messageOf, succeeds } from '../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { asStep, type Progress } from '../../base/events.ts'
 import { mapLimit } from '../../base/pool.ts'
 import { afterBeginning, afterPassing, type Effect, isSuspect } from '../../core/baseline/baseline.ts'
 import { type NodeFailure, type NodeResult, ownFailures } from '../../core/baseline/compare.ts'
 import { isWayBack } from '../../core/baseline/effects.ts'
-import type { KubeApi } from '../../kube/api/api.ts'
-import type { Node } from '../../kube/api/objects.ts'
-import { cordon, uncordon } from '../../kube/drain/cordon.ts'
-import { nodePath } from '../../kube/kubeadm/nodes.ts'
+import { uncordon } from '../../kube/drain/cordon.ts'
+import { shortTimeouts } from '../../kube/smoke-test/smoke-test.ts'
 import { deleteBaseline, writeBaseline } from '../../kube/workloads/stored-baseline.ts'
 import { andList, truncated } from '../../spec/nearest.ts'
 import { pause } from '../operation.ts'
 import type { GuardContext } from './context.ts'
+import { cordonUnlessLast } from './cordon.ts'
 import type { NodeTester, TestRequest } from './nodes.ts'
 import type { Recorded } from './record.ts'
 import { maxNamed, regressionError } from './regression.ts'
@@ -51,20 +50,16 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
       warnOnce(`The baseline was not stored, so a rerun would take a new one: ${messageOf(error)}`, 'store'),
     )
 
+  const hasNodeTests = (): boolean => Object.values(baseline.passed).some(({ length }) => length > 0)
+
   const pollOnce = (): Promise<Lagging[]> =>
     withApi((api) => comparer.poll(api, baseline, new Set(), false)).catch(() => [])
 
   /** @returns the nodes that are cordoned now */
   async function hold(names: readonly string[]): Promise<string[]> {
-    // Cordoning a cluster's only node would protect nothing.
-    if (Object.keys(baseline.nodes).every((name) => names.includes(name))) return []
-    const cordonNode = async (api: KubeApi, name: string): Promise<void> =>
-      cordon(api, await api.get<Node>(nodePath(name)))
-    const held: string[] = []
-    for (const name of new Set(names))
-      if (await succeeds(withApi((api) => cordonNode(api, name)))) held.push(name)
+    const held = names.length > 0 ? await withApi((api) => cordonUnlessLast(api, names)).catch(() => []) : []
     baseline.suspects = [...new Set([...baseline.suspects, ...held])]
-    if (held.length > 0) await store()
+    await store()
     return held
   }
 
@@ -73,6 +68,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
     hold([...tester.faulty(), ...others].filter((node) => isSuspect(baseline, node)))
 
   async function stop(isDone: boolean, failures: NodeFailure[], lagging: Lagging[]): Promise<never> {
+    for (const { key } of lagging) Object.assign(baseline.workloads[key] ?? {}, { hasRegressed: true })
     const named = lagging.slice(0, maxNamed)
     const workloads = await withApi((api) => mapLimit(named, 1, (one) => explain(api, one))).catch(() =>
       named.map((one) => ({ key: one.key, text: describeLag(one), nodes: [] })),
@@ -122,7 +118,8 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
         deadline = performance.now() + timeoutMs
       }
       const [first] = typeof found === 'string' ? [found] : found.map(describeLag)
-      if (first === undefined) return
+      // If no pod started before the change either, as with a full etcd, the next step may be what brings the API back.
+      if (first === undefined || (typeof found === 'string' && !isLast && !hasNodeTests())) return
       if (beganMs >= deadline) {
         if (typeof found !== 'string') return stop(isLast, [], found)
         throw new HoldfastError(
@@ -209,13 +206,19 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
     },
 
     async abandon() {
-      // A wait for the cluster may have timed out before it came to test a new machine.
-      if (tester.faulty().length === 0) await tester.until(baseline, { names: [], withNew: true }, noWait)
+      // A wait for the cluster may have timed out before it came to test a new machine that has had time to start.
+      if (tester.faulty().length === 0 && timeoutMs > shortTimeouts.startMs)
+        await tester.until(baseline, { names: [], withNew: true }, noWait)
       await holdSuspects()
     },
 
     async finish() {
       await compare('end')
+      if (running && Object.keys(baseline.passed).length === 0)
+        operation.report({
+          type: 'note',
+          message: 'Connections were not compared, because no node was tested before.',
+        })
       for (const [how, found] of Map.groupBy(comparer.foreign, ([, how]) => how)) {
         const keys = found.map(([key]) => key)
         warnOnce(

@@ -9,7 +9,7 @@ import { type Operation, throwIfStopped } from '../operation.ts'
 import { type Comparison, openComparison } from './comparison.ts'
 import { type Change, contextOf } from './context.ts'
 import { openNodeTester } from './nodes.ts'
-import { recordBaseline } from './record.ts'
+import { announce, recordBaseline } from './record.ts'
 
 /** Stops a change that breaks something that worked before it. docs/reference/comparison.md has the rules. */
 export interface Guard {
@@ -44,17 +44,17 @@ export function openGuard(operation: Operation, change: Change): Guard {
   const pending = new Set(change.steps)
   let comparison: Comparison | undefined
   let hasBegun = false
+  let isAnnounced = false
   const repairs = (effect: Effect): boolean => change.isRepair || isRepair(effect, broken)
 
   async function open(timeoutMs: number): Promise<Comparison | undefined> {
     if (comparison) return comparison
     try {
       const record = () => withApi((api) => recordBaseline(context, api))
-      comparison = openComparison(
-        context,
-        tester,
-        await retry(record, { timeoutMs, everyMs: 1_000 }, isUnreadable),
-      )
+      const recorded = await retry(record, { timeoutMs, everyMs: 1_000 }, isUnreadable)
+      if (!isAnnounced) await announce(context, recorded)
+      isAnnounced = true
+      comparison = openComparison(context, tester, recorded)
     } catch (error) {
       if (isUnreadable(error))
         throw new HoldfastError('record-broken', error.message, {
@@ -71,10 +71,14 @@ export function openGuard(operation: Operation, change: Change): Guard {
 
   async function record(effect: Effect): Promise<void> {
     const opened = await open(hasBegun || repairs(effect) ? 0 : recordWithinMs)
-    // A repair does not wait for test pods.
-    if (!opened || repairs(effect)) return
-    const { baseline } = opened
-    if (Object.keys(baseline.passed).length === 0) baseline.passed = await tester.record()
+    // Replacing an unhealthy machine does not wait for test pods.
+    if (!opened || isRepair(effect, broken) || Object.keys(opened.baseline.passed).length > 0) return
+    const passed = await tester.record(opened.baseline)
+    // A node may have died just before. By now its lease shows that, and its pods must not count.
+    if (!hasBegun && !opened.unfinished && Object.values(passed).some(({ length }) => length === 0))
+      comparison = undefined
+    Object.assign(((await open(0)) ?? opened).baseline, { passed })
+    comparison ??= opened
   }
 
   return {
@@ -88,7 +92,8 @@ export function openGuard(operation: Operation, change: Change): Guard {
       for (const step of effect.steps) pending.delete(step)
       await comparison?.begin(effect, [...pending])
     },
-    admits: async (node) => (await (await resume())?.admits(node)) ?? true,
+    // A revert does not stop at a node that fails, so it would end up with all of them cordoned.
+    admits: async (node) => change.isRepair || ((await (await resume())?.admits(node)) ?? true),
     test: async (names) =>
       (await resume())?.test(names) ??
       (await tester.once({ nodes: {}, passed: {}, changed: [] }, { names })).results,

@@ -31,7 +31,7 @@ interface Attempt {
 /** Runs the node tests of one change, and remembers their results. */
 export interface NodeTester {
   /** Tests a sample before the first step. */
-  record(): Promise<Baseline['passed']>
+  record(known: Known): Promise<Baseline['passed']>
   once(known: Known, request: TestRequest): Promise<Attempt>
   /** Tests until `obstacles` finds none, or the deadline has passed. It tests at least once. */
   until(
@@ -50,17 +50,17 @@ export interface NodeTester {
 export function openNodeTester({ operation, cluster, broken, warnOnce }: GuardContext): NodeTester {
   const [loaded, proven, faulty] = [new Set<string>(), new Set<string>(), new Set<string>()]
   let round = 0
-  const usable = (all: readonly SmokeTestNode[]): SmokeTestNode[] =>
-    all.filter(({ name, leftOut }) => !leftOut && !broken.includes(name))
+  const usable = (all: readonly SmokeTestNode[], { nodes }: Known): SmokeTestNode[] =>
+    all.filter(({ name, leftOut }) => !leftOut && !broken.includes(name) && nodes[name] !== false)
   const run = async (options: Pick<SmokeTestOptions, 'choose' | 'limits'>) => {
     const results = await smokeTestNodes(operation, cluster(), options, loaded)
     throwIfStopped(operation)
     return results
   }
 
-  async function record(): Promise<Baseline['passed']> {
+  async function record(known: Known): Promise<Baseline['passed']> {
     const options = {
-      choose: (all: readonly SmokeTestNode[]) => sample(usable(all), maxNodes, 0),
+      choose: (all: readonly SmokeTestNode[]) => sample(usable(all, known), maxNodes, 0),
       limits: longTimeouts,
     }
     const results = await run(options).catch((error: unknown) => {
@@ -104,7 +104,7 @@ export function openNodeTester({ operation, cluster, broken, warnOnce }: GuardCo
         ),
       ]
       wanted = due.flatMap(({ name, leftOut }) => (leftOut === 'not Ready' ? [] : name))
-      const others = usable(all).filter((node) => !due.includes(node))
+      const others = usable(all, known).filter((node) => !due.includes(node))
       const peers = own.length > 0 ? 1 : withSample ? maxNodes : 0
       return [...own, ...sample(mostTrusted(others, known, peers), peers, round)]
     }
@@ -160,7 +160,7 @@ function mostTrusted(nodes: readonly SmokeTestNode[], known: Known, count: numbe
   const unchanged = working.filter(({ name }) => !changed.includes(name))
   // Any other node may have been broken before.
   const tested = nodes.filter(
-    ({ name }) => Object.hasOwn(passed, name) || changed.includes(name) || isNew(known, name),
+    ({ name }) => passed[name]?.length || changed.includes(name) || isNew(known, name),
   )
   return (
     [unchanged, working].find(({ length }) => length >= count) ?? (tested.length > 0 ? tested : [...nodes])

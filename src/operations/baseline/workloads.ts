@@ -1,12 +1,19 @@
 import { mapLimit } from '../../base/pool.ts'
-import type { Baseline } from '../../core/baseline/baseline.ts'
+import type { Baseline, RecordedWorkload } from '../../core/baseline/baseline.ts'
 import { compareWorkload, type Verdict } from '../../core/baseline/compare.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { isReady } from '../../kube/api/objects.ts'
 import { shortenMessage } from '../../kube/smoke-test/findings.ts'
 import { maxConcurrentRequests } from '../../kube/smoke-test/pods.ts'
 import { causeOf, type KubeEvent, warningOf, whyPodUnready } from '../../kube/workloads/causes.ts'
-import { type ObservedWorkload, readPods, readWorkloads, statusOf } from '../../kube/workloads/read.ts'
+import { readOwner } from '../../kube/workloads/owners.ts'
+import {
+  type ObservedWorkload,
+  ofPods,
+  readPods,
+  readWorkloads,
+  statusOf,
+} from '../../kube/workloads/read.ts'
 
 /** Beyond these, a workload is judged by its controller's status alone. */
 const podLists = { most: 100, replicas: 200 }
@@ -54,14 +61,17 @@ export function openComparer(seen: ReadonlyMap<string, ObservedWorkload>): Workl
     async poll(api, baseline, recovered, awaitsRollouts) {
       const observed = await readWorkloads(api)
       const open = Object.entries(baseline.workloads).filter(([key]) => !recovered.has(key))
-      const touched = open.flatMap(([key, { wasCrashing }]) => {
+      const touched = open.flatMap(([key, { crashing }]) => {
         const now = observed.get(key)
-        const isDue = now?.selector && (wasCrashing || now.version !== versions.get(key))
+        const isDue = now?.selector && (crashing || now.version !== versions.get(key))
         return isDue && now.desired <= podLists.replicas ? [now] : []
       })
       await mapLimit(touched.slice(0, podLists.most), maxConcurrentRequests, async (one) => {
         one.pods = (await readPods(api, one)).map(statusOf)
       })
+      await mapLimit(open, maxConcurrentRequests, ([key, before]) =>
+        addMissingPods(api, observed, key, before),
+      )
       const nowMs = Date.now()
       return open.flatMap(([key, before]): Lagging[] => {
         const workload = observed.get(key)
@@ -88,6 +98,21 @@ export function openComparer(seen: ReadonlyMap<string, ObservedWorkload>): Workl
       })
     },
   }
+}
+
+/** Evicted pods that an operator has not recreated are still desired, unless its resource is gone or says otherwise. */
+async function addMissingPods(
+  api: KubeApi,
+  observed: Map<string, ObservedWorkload>,
+  key: string,
+  { apiVersion, desired }: RecordedWorkload,
+): Promise<void> {
+  const counted = observed.get(key)
+  if (!apiVersion || (counted?.desired ?? 0) >= desired) return
+  const owner = await readOwner(api, apiVersion, key)
+  if (!owner) return void observed.delete(key)
+  const [namespace = ''] = key.split('/')
+  observed.set(key, { ...(counted ?? ofPods(namespace, owner.uid, [])), desired: owner.replicas ?? desired })
 }
 
 export function describeLag({ key, verdict, workload }: Lagging): string {

@@ -8,6 +8,7 @@ import type { KubeApi } from '../../kube/api/api.ts'
 import { endExemption, exemptionName, exemptJoining, unreadyWebhooks } from '../../kube/api/exempt-joining.ts'
 import { defaultQuotaBytes, freeSpace } from '../../kube/etcd/space.ts'
 import { etcdClients } from '../../kube/etcd/view.ts'
+import { deleteBaseline } from '../../kube/workloads/stored-baseline.ts'
 import { readRotation } from '../../state/pki/rotation.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { Restored } from '../../state/store/marks.ts'
@@ -64,6 +65,8 @@ export async function finishRestore(
     if (!isHeld) await untilWebhooksRun(operation, api)
     await endExemption(api)
   })
+  // Older data may come from the middle of a change.
+  if (!restored.isCurrent) await withAdminApi(cluster, deleteBaseline).catch(() => {})
   await orFail('the recycle bin may delete volumes that you had rescued', keepVolumes)
   await orFail('Secrets may contain tokens signed with an old key', async (api) =>
     (await cluster.controlPlane()).purgeOldKeys('service-account-key', api, restored.isForeign),

@@ -11,6 +11,19 @@ const unscheduled = pod({ isReady: false, hasStarted: false })
 
 test.each([
   ['nothing has changed', {}, {}, 'fine'],
+  [
+    'one pod crashed before, and now all do',
+    { crashing: 1 },
+    { ready: 0, pods: [crashing, crashing, crashing] },
+    'short',
+  ],
+  ['few replicas were ready, and none is after a scale-down', { desired: 10 }, { ready: 0 }, 'short'],
+  [
+    'a restart has not fixed what stopped the change',
+    { hasRegressed: true },
+    { revision: '2', ready: 0 },
+    'short',
+  ],
   ['a replica is missing', {}, { ready: 2 }, 'short'],
   ['an autoscaler has removed replicas', {}, { desired: 1, ready: 1 }, 'fine'],
   ['an autoscaler has added replicas that are not ready', {}, { desired: 9 }, 'fine'],
@@ -18,13 +31,8 @@ test.each([
   ['it was down before', { ready: 0 }, { ready: 0 }, 'fine'],
   ['it was partly down, and has lost another replica', { ready: 2 }, { ready: 1 }, 'short'],
   ['a DaemonSet with a dead node has lost a healthy one', { ready: 2 }, { desired: 2, ready: 1 }, 'fine'],
-  ['it goes on crashing', { wasCrashing: true }, { ready: 0, pods: [crashing, crashing, crashing] }, 'fine'],
-  [
-    'it crashed, and now is not scheduled',
-    { wasCrashing: true },
-    { pods: [pod(), pod(), unscheduled] },
-    'short',
-  ],
+  ['it goes on crashing', { crashing: 3 }, { ready: 0, pods: [crashing, crashing, crashing] }, 'fine'],
+  ['it crashed, and now is not scheduled', { crashing: 3 }, { pods: [pod(), pod(), unscheduled] }, 'short'],
   [
     'a pod has only just started',
     {},

@@ -99,7 +99,7 @@ export async function standInApi() {
     if (path.endsWith('/endpointslices')) return { items: [{ endpoints: [{ conditions: { ready: true } }] }] }
     const [label, value] = searchParams.get('labelSelector')?.split('=') ?? []
     const isSelected = ({ metadata: { labels = {} } }) =>
-      !label || (value ? labels[label] === value : label in labels)
+      !label || label.startsWith('!') || (value ? labels[label] === value : label in labels)
     return path.endsWith('s') ? { metadata: {}, items: below(path).filter(isSelected) } : objects.get(path)
   }
 

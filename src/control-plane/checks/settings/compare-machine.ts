@@ -163,7 +163,8 @@ function compareSysctls(declared: Record<string, string>, { sysctls }: MachineSt
     // Writing fewer numbers than a sysctl has leaves the others as they are.
     if (found === undefined || `${sysctlWords(found)} `.startsWith(`${sysctlWords(String(value))} `))
       return []
-    return `sysctl ${name} is ${found.trim().replaceAll(/\s+/g, ' ')} instead of ${value}`
+    const cause = name.includes('nf_conntrack_') ? ', which kube-proxy sets from kubeProxy.conntrack' : ''
+    return `sysctl ${name} is ${found.trim().replaceAll(/\s+/g, ' ')} instead of ${value}${cause}`
   })
   const unread = Object.keys(declared).filter((name) => !sysctls.has(name))
   return { differs, unknown: unread.map((name) => `sysctl ${name} cannot be read`) }

@@ -32,7 +32,12 @@ const overwritten = [
   '/apis/rbac.authorization.k8s.io/v1/clusterroles/system:coredns',
 ]
 
-const savedFile = inKubernetes(`${controlPlaneUpgradeFolder}/addons.json`)
+const fileIn = (folder: string): string => inKubernetes(`${folder}/addons.json`)
+
+async function readSaved(host: Host, folder: string): Promise<Saved | undefined> {
+  const text = (await readFiles(host, [fileIn(folder)])).get(fileIn(folder))
+  return text ? JSON.parse(text) : undefined
+}
 
 const containersIn = (workload: unknown) => (workload as Deployment).spec?.template?.spec?.containers ?? []
 
@@ -55,17 +60,21 @@ export async function setAddonImages(
 
 /** For a kubeadm that cannot skip its add-ons: puts their objects back afterwards, also when an upgrade is resumed. */
 export async function keepingAddons(api: Api, host: Host, upgrade: () => Promise<unknown>): Promise<void> {
-  const earlier = (await readFiles(host, [savedFile])).get(savedFile)
-  const saved: Saved = earlier ? JSON.parse(earlier) : {}
-  if (!earlier) {
+  if (!(await readSaved(host, controlPlaneUpgradeFolder))) {
+    const saved: Saved = {}
     for (const path of overwritten) {
       const found = await (await api()).tryGet<Saved[string]>(path)
       if (found) saved[path] = found
     }
-    await host.writeFile(savedFile, JSON.stringify(saved))
+    await host.writeFile(fileIn(controlPlaneUpgradeFolder), JSON.stringify(saved))
   }
   await upgrade()
-  for (const [path, before] of Object.entries(saved))
+  await restoreAddons(api, host, controlPlaneUpgradeFolder)
+}
+
+/** Puts back the objects that are saved in this directory, if any. */
+export async function restoreAddons(api: Api, host: Host, folder: string): Promise<void> {
+  for (const [path, before] of Object.entries((await readSaved(host, folder)) ?? {}))
     await retry(async () => {
       const now = await (await api()).tryGet<Saved[string]>(path)
       const object = now && withEdits(before, now)

@@ -23,11 +23,12 @@ import { readAddons } from '../preflight/addon-drift.ts'
 import { drain, uncordonHosts } from './drain.ts'
 import { writeConfiguration } from './endpoint.ts'
 import { installAddons } from './install-addons.ts'
-import { keepingAddons, setAddonImages } from './keep-addons.ts'
+import { keepingAddons, restoreAddons, setAddonImages } from './keep-addons.ts'
 import { forgetKeptKubelet, installKeptKubelet, keepKubelet, noteUpgradedConfig } from './kept-kubelet.ts'
 import { keepingPodsReady } from './kubelet.ts'
 import { untilBack, untilSteady } from './kubelet-return.ts'
 import { pullImagesOn, pullWithEtcdFallback } from './pull-images.ts'
+import { untilOthersWork } from './settings.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext, untilReady } from './step-context.ts'
 import { copyBinaries, copyImages, upgradePackages, upgradeRuntime } from './upgrade-binaries.ts'
 
@@ -74,6 +75,7 @@ async function upgradeControlPlane(
   const installation = await readInstallation(host)
   await writeKubeletPatch(host, pass, installation)
   if (installation.isOwn) await copyBinaries(context, host, version, ['kubeadm', 'kubectl'])
+  await untilItMayRestart(context, node)
   context.progress('restarting its control plane')
   if (isFirst && configuration !== observed.configuration)
     await writeConfiguration(await context.api(), configuration)
@@ -107,14 +109,22 @@ async function upgradeNode(
   context.progress('upgrading its configuration')
   await runKubeadm(context, observed, one, 'kubelet')
 
+  await untilItMayRestart(context, node)
   await upgradeKubelet(context, one, installation, version)
   await untilBack(context, node.name, version)
   if (isMaster(node)) await untilSteady(context, one)
+  // Releases before 0.4.0 upgraded a master in one pass, and saved the add-ons in this pass's directory.
+  if (isMaster(node)) await restoreAddons(context.api, host, upgradeFolder)
   // Like kubeadm, after the last master: kube-proxy must not be newer than any apiserver.
   if (isMaster(node) && (await mastersHave(context, version)))
     await upgradeAddons(context, host, { configuration, identity: identityOf(observed, node) })
   await uncordonHosts(context, [node.name])
   await host.run(['rm', '-rf', inKubernetes(upgradeFolder)])
+}
+
+/** Another master may have failed since the plan, and kubeadm accepts a bare quorum. A downgrade may be what repairs them. */
+async function untilItMayRestart(context: StepContext, node: HostNode): Promise<void> {
+  if (isMaster(node) && !context.goesBack) await untilOthersWork(context, node.name)
 }
 
 const identityOf = ({ facts }: ObservedCluster, { name, address }: HostNode): KubeadmInput['identity'] => ({
