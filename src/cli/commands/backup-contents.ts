@@ -79,7 +79,9 @@ export function registerBackupContents(backup: CliCommand, cli: Cli): void {
     .option('--show-secrets', 'show the values of Secrets')
     .run((options: CompareOptions & { showSecrets?: boolean }, word?: string) => diff(cli, options, word))
   comparing('restore [BACKUP]', 'Restore a namespace or some of its objects. Without --yes, show the plan.')
-    .addOption(listOption('--object <names>', 'only these objects and what they own, such as secret/db'))
+    .addOption(
+      listOption('--object <names>', 'only these objects, with what they own or need, such as secret/db'),
+    )
     .option('--as <namespace>', 'restore into another namespace, without the volumes and addresses')
     .option('--overwrite', 'overwrite existing objects')
     .option('--empty-volumes', 'create empty volumes for PVCs whose volumes cannot be rebound')
@@ -88,9 +90,9 @@ export function registerBackupContents(backup: CliCommand, cli: Cli): void {
     )
     .option(
       '--cluster-objects',
-      "also create the application's missing roles, bindings, webhooks and other cluster-wide objects",
+      "also create the application's missing roles, bindings, classes, webhooks and other objects outside its namespace",
     )
-    .option('--no-cluster-objects', 'skip those objects, and succeed without them')
+    .option('--no-cluster-objects', 'skip those objects, and succeed unless a pod cannot start without them')
     .addOption(waitOption('timeout for the workloads to become ready; 0 does not wait', 300_000, '5m'))
     .option('-y, --yes', 'apply the plan')
     .run((options: RestoreOptions, word?: string) => restore(cli, options, word))

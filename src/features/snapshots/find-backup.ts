@@ -72,13 +72,13 @@ function hasNamed(index: SnapshotIndex, namespace: string, word: string): boolea
 }
 
 /** The namespace, if it is not terminating and has all the objects. */
-function matchIn(index: SnapshotIndex, { namespace, objects }: Wanted) {
+export function matchIn(index: SnapshotIndex, { namespace, objects }: Wanted) {
   const found = index.namespaces.find(({ name, isTerminating }) => name === namespace && !isTerminating)
   return found && objects.every((word) => hasNamed(index, namespace, word)) ? found : undefined
 }
 
 /** Yields each backup with its stored index, if that is enough for this search. */
-async function* withIndexes(search: Search, backups: readonly Backup[]) {
+export async function* withIndexes(search: Search, backups: readonly Backup[]) {
   for (let at = 0; at < backups.length; at += indexesAtOnce) {
     const some = backups.slice(at, at + indexesAtOnce)
     const indexes = await Promise.all(some.map(search.storedIndex))
@@ -91,7 +91,7 @@ async function* withIndexes(search: Search, backups: readonly Backup[]) {
   }
 }
 
-const skipped = ({ report }: Search, { id }: Backup, reason: string): undefined =>
+export const skipped = ({ report }: Search, { id }: Backup, reason: string): undefined =>
   void warn(report, `Skipped backup ${id}: ${reason}`)
 
 /**

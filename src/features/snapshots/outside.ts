@@ -2,6 +2,7 @@ import { messageOf } from '../../base/errors.ts'
 import { mapLimit } from '../../base/pool.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { valueAt } from '../../spec/value-at.ts'
+import { isActive, type Need, whoNeeds } from './needs.ts'
 import {
   type AnyObject,
   apiVersionOf,
@@ -13,10 +14,10 @@ import {
   portable,
   type Resource,
   rootOf,
-  typeOf,
 } from './objects.ts'
 import { planCreation } from './plan-creation.ts'
 import { getExact, maxConcurrentRequests, typeOfResource } from './read-namespace.ts'
+import { grantsTo, isBinding } from './references.ts'
 import type { RestoreFacts, Step } from './step.ts'
 
 /** The parts of an application outside its namespace. They grant permissions, so they are restored only on request. */
@@ -36,33 +37,35 @@ function refersTo(object: AnyObject, namespace: string): boolean {
   return (
     object.metadata.annotations?.['meta.helm.sh/release-namespace'] === namespace ||
     (callsWorkload(object) && services.some((one) => valueAt(one, ['namespace']) === namespace)) ||
-    (object.subjects ?? []).some(
-      (one) => one.namespace === namespace || one.name === `system:serviceaccounts:${namespace}`,
-    )
+    grantsTo(object, namespace)
   )
 }
 
-const grants = (binding: AnyObject, role: AnyObject): boolean =>
-  valueAt(binding, ['roleRef', 'kind']) === role.kind &&
-  valueAt(binding, ['roleRef', 'name']) === role.metadata.name &&
-  [undefined, binding.metadata.namespace].includes(role.metadata.namespace)
+/** What a restore covers. */
+export interface Application {
+  /** In the snapshot. */
+  namespace: string
+  /** If set, it is only some objects of the namespace, which use these ServiceAccounts. */
+  accounts: readonly string[] | undefined
+}
 
-/** Those of its Helm releases, the bindings and webhooks that refer to it, and the roles that it is granted. Pure. */
-function partsOf({ namespace, past }: RestoreFacts, candidates: readonly Item[]): Item[] {
+/** Those of its Helm releases, and the bindings and webhooks that refer to it. Pure. */
+function partsOf(
+  { namespace, accounts }: Application,
+  { past }: RestoreFacts,
+  candidates: readonly Item[],
+): Item[] {
   const covered = new Set(past.map(({ object }) => object.metadata.uid))
-  const outside = candidates.filter(
+  const isPart = (object: AnyObject): boolean =>
+    accounts
+      ? accounts.some((account) => grantsTo(object, namespace, account))
+      : object.metadata.namespace !== namespace && refersTo(object, namespace)
+  return candidates.filter(
     ({ object }) =>
-      object.metadata.namespace !== namespace &&
+      isPart(object) &&
       !covered.has(object.metadata.uid) &&
       !object.metadata.deletionTimestamp &&
       !controllerOf(object),
-  )
-  const direct = outside.filter(({ object }) => refersTo(object, namespace))
-  const granted = [...past, ...direct].filter(({ object }) => bindings.includes(typeOf(object)))
-  const itsRoles = outside.filter(({ object }) => granted.some((one) => grants(one.object, object)))
-  // A custom resource needs its CRD first.
-  return [...new Set([...itsRoles, ...direct])].sort(
-    (one, other) => +one.resource.isCustom - +other.resource.isCustom,
   )
 }
 
@@ -85,32 +88,42 @@ async function candidatesOf(api: KubeApi, resource: Resource): Promise<Item[]> {
 
 /**
  * The parts that the cluster is missing. An existing one is never overwritten.
- * @param onUnknown gets what could not be checked
+ * @param warn gets what could not be checked, and the permissions that a copy does not get
  */
 export async function readMissingParts(
   sides: { past: { api: KubeApi }; live: KubeApi },
   resources: readonly Resource[],
+  application: Application,
   facts: RestoreFacts,
-  onUnknown: (what: string) => void,
+  warn: (message: string) => void,
 ): Promise<Item[]> {
-  if (facts.isBeside || facts.named.length > 0) return []
+  if (application.accounts?.length === 0) return []
+  const onlyBindings = facts.isBeside || application.accounts !== undefined
+  const searched = resources.filter((one) => !onlyBindings || bindings.includes(typeOfResource(one)))
   const unknown =
     (what: string) =>
     (error: unknown): Item[] => {
-      onUnknown(`${what}: ${messageOf(error)}`)
+      warn(`Cannot check whether the application needs ${what}: ${messageOf(error)}`)
       return []
     }
-  const candidates = await mapLimit(resources, maxConcurrentRequests, (resource) =>
+  const candidates = await mapLimit(searched, maxConcurrentRequests, (resource) =>
     candidatesOf(sides.past.api, resource).catch(unknown(typeOfResource(resource))),
   )
+  const parts = partsOf(application, facts, candidates.flat())
+  if (facts.isBeside) {
+    const isCopied = ({ namespace, object }: Item): boolean =>
+      namespace === application.namespace && facts.live.has(nameOf(object))
+    for (const item of parts.filter((one) => !isCopied(one)))
+      warn(`The copy does not get the permissions of ${nameOf(item.object)}, which is ${describe(item)}.`)
+    return []
+  }
   async function ifMissing(item: Item): Promise<Item[]> {
     if (await sides.live.tryGet(pathOf(item, ''))) return []
     // It went with its own namespace.
-    const home = item.namespace && (await sides.live.tryGet(`/api/v1/namespaces/${item.namespace}`))
-    if (item.namespace && (!home || home.metadata?.deletionTimestamp)) return []
+    if (item.namespace && !(await isActive(sides.live, item.namespace))) return []
     return [{ ...item, object: await getExact(sides.past.api, pathOf(item, '')) }]
   }
-  const missing = await mapLimit(partsOf(facts, candidates.flat()), maxConcurrentRequests, (item) =>
+  const missing = await mapLimit(parts, maxConcurrentRequests, (item) =>
     ifMissing(item).catch(unknown(nameOf(item.object))),
   )
   return missing.flat()
@@ -127,29 +140,48 @@ function describe({ namespace, object }: Item): string {
     : place
 }
 
-/** Adds the missing parts to a namespace's steps. Pure. @param isRequested undefined if the user has not decided */
+/** A binding needs its role first, and a custom resource its CRD. */
+const rankOf = ({ resource, object }: Item): number => (resource.isCustom ? 2 : Number(isBinding(object)))
+
+/**
+ * Adds the missing parts, and the needs that the snapshot has, to a namespace's steps. Pure.
+ * @param isRequested undefined if the user has not decided
+ */
 export function withParts(
   steps: readonly Step[],
-  missing: readonly Item[],
+  { parts, unmet }: { parts: readonly Item[]; unmet: readonly Need[] },
   facts: RestoreFacts,
   isRequested: boolean | undefined,
 ): Step[] {
+  const missing = [
+    ...parts.map((item) => ({ item, reason: 'it is part of this application', isRequired: false })),
+    ...unmet
+      .filter(({ state }) => state === 'restorable')
+      .map(({ item, users, strength }) => ({
+        item: {
+          ...item,
+          namespace: item.resource.isNamespaced ? (item.namespace ?? facts.namespace) : undefined,
+        },
+        reason: whoNeeds({ users }),
+        isRequired: strength === 'required',
+      })),
+  ].sort((one, other) => rankOf(one.item) - rankOf(other.item))
   if (!isRequested) {
-    const skipped = missing.map((item): Step => {
+    const skipped = missing.map(({ item, reason, isRequired }): Step => {
       const step: Step = { action: 'skip', item, object: item.object, fields: [] }
-      const why = `it is part of this application, but ${describe(item)}`
-      return isRequested === false
-        ? { ...step, warning: why }
-        : {
-            ...step,
-            obstacle: `${why}. Restore it with --cluster-objects, or skip it with --no-cluster-objects`,
-          }
+      const why = `${reason}, but it is ${describe(item)}`
+      if (isRequested === false && !isRequired) return { ...step, warning: why }
+      const otherwise = isRequired
+        ? 'create it yourself: no pod starts without it'
+        : 'skip it with --no-cluster-objects'
+      return { ...step, obstacle: `${why}. Restore it with --cluster-objects, or ${otherwise}` }
     })
     return [...steps, ...skipped]
   }
-  const created = missing.map((item): Step => {
+  const created = missing.map(({ item, reason }): Step => {
     const step = planCreation(item, portable(item.object), facts)
-    return { ...step, warning: [`it is ${describe(item)}`, step.warning].filter(Boolean).join('; ') }
+    const why = `${reason}, and it is ${describe(item)}`
+    return { ...step, warning: [why, step.warning].filter(Boolean).join('; ') }
   })
   const isLast = ({ object }: Step): boolean => callsWorkload(object)
   return [...created.filter((step) => !isLast(step)), ...steps, ...created.filter(isLast)]

@@ -3,6 +3,7 @@ import { asStep, type Report, warn } from '../../base/events.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { howToRetain } from './claims.ts'
 import { ownItems } from './diff.ts'
+import { isSettled, readNeeds, whoNeeds } from './needs.ts'
 import { type AnyObject, collectionOf, type Item, isClaim, nameOf, type Resource } from './objects.ts'
 import { planObjectRestore } from './plan.ts'
 import { beforeDeletion } from './plan-existing.ts'
@@ -15,6 +16,7 @@ import {
   typeOfResource,
   type Unreadable,
 } from './read-namespace.ts'
+import { grantsTo } from './references.ts'
 import { resolveName, withDependents } from './scope.ts'
 import type { Snapshot } from './snapshot.ts'
 import type { RestoreFacts } from './step.ts'
@@ -26,7 +28,7 @@ import { waitUntilGone } from './wait.ts'
 /** Reads what a restore is planned from: the snapshot and the live namespace. */
 
 export interface Sides {
-  past: Side & Pick<Snapshot, 'recreated'>
+  past: Side & Pick<Snapshot, 'recreated' | 'findDeleted'>
   live: KubeApi
   /** If false, the live cluster must be the one that the snapshot was taken from. */
   allowsOtherCluster: boolean
@@ -113,6 +115,7 @@ export async function afterDeletions(
   return read(await inVersionsOf(api, past, await readNamespace({ api }, namespace), namespace))
 }
 
+/** The scope of specified objects grows until it has everything in the namespace that they need and is missing. */
 export async function readFacts(
   sides: Sides,
   past: Contents,
@@ -120,11 +123,45 @@ export async function readFacts(
   options: RestoreOptions,
   isOther: boolean,
 ): Promise<RestoreFacts> {
+  const needed = new Map<string, string>()
+  for (;;) {
+    const facts = await readScope(sides, past, live, { ...options, needed, isOther })
+    if (facts.named.length === 0) return facts
+    const { unmet, accounts } = await readNeeds({ sides, past, live, facts }, planObjectRestore(facts))
+    const before = needed.size
+    for (const { item, state, users } of unmet)
+      if (state === 'restorable' && item.resource.isNamespaced && !item.namespace)
+        needed.set(nameOf(item.object), whoNeeds({ users }))
+    for (const account of accounts) {
+      // If the account exists, its binding may have been revoked. The user has to ask for that one.
+      const now = facts.live.get(`serviceaccount/${account}`)
+      if (now && !now.metadata.deletionTimestamp) continue
+      for (const { object } of ownItems(past))
+        if (grantsTo(object, options.namespace, account) && !isSettled(facts.live.get(nameOf(object))))
+          needed.set(nameOf(object), whoNeeds({ users: new Set([`serviceaccount/${account}`]) }))
+    }
+    if (needed.size === before) return facts
+  }
+}
+
+async function readScope(
+  sides: Sides,
+  past: Contents,
+  live: Contents,
+  { needed, isOther, ...options }: RestoreOptions & Pick<RestoreFacts, 'needed'> & { isOther: boolean },
+): Promise<RestoreFacts> {
   const namespace = options.as ?? options.namespace
   const named = options.objects.map((word) => resolveName(past, word))
-  const items = inScope(past, live, named)
   const home = past.resources.filter(({ plural }) => plural === 'namespaces').slice(0, 1)
   const liveObjects = [...(live.namespace ? [live.namespace] : []), ...objectsOf(live)]
+  const present = new Map(liveObjects.map((object) => [nameOf(object), object]))
+  const added = needed.size > 0 ? inScope(past, live, [...needed.keys()]) : []
+  const items = [
+    ...new Set([
+      ...inScope(past, live, named),
+      ...added.filter(({ object }) => !isSettled(present.get(nameOf(object)))),
+    ]),
+  ]
   return readStorage(sides, past, {
     namespace,
     past: [
@@ -132,9 +169,10 @@ export async function readFacts(
       ...home.map((resource) => ({ resource, object: past.namespace as AnyObject })),
       ...items,
     ],
-    live: new Map(liveObjects.map((object) => [nameOf(object), object])),
+    live: present,
     chosenVolumes: options.volumes,
     named,
+    needed,
     nowMs: Date.now(),
     isBeside: namespace !== options.namespace,
     isOtherCluster: isOther,

@@ -7,7 +7,9 @@ import { isKubeReason, isRefusal } from '../../kube/api/api.ts'
 import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { applyRestore } from './apply.ts'
-import { diffNamespace, type FieldChange, type NamespaceDiff } from './diff.ts'
+import { diffNamespace, type FieldChange, type NamespaceDiff, ownItems } from './diff.ts'
+import { checkEarlierBackups } from './earlier-backups.ts'
+import { type Need, readNeeds, type Sources, whoNeeds } from './needs.ts'
 import { type AnyObject, isClaim, nameOf, restoredFrom, typeOf } from './objects.ts'
 import { readMissingParts, withParts } from './outside.ts'
 import { planObjectRestore } from './plan.ts'
@@ -60,7 +62,7 @@ export async function diffWithSnapshot(
 /**
  * Restores a namespace's objects from a snapshot. It is safe to kill and rerun.
  * @throws HoldfastError `other-cluster`, `object-not-found`, `objects-unreadable`, `namespace-terminating`,
- * `volume-missing`
+ * `volume-missing`, or `invalid-input` if the user has to choose a backup
  */
 export async function restoreObjects(
   { report, stop }: Pick<Operation, 'report' | 'stop'>,
@@ -90,12 +92,18 @@ export async function restoreObjects(
   }
   const read = (now: Contents) => readFacts(sides, past, now, options, isOther)
   const facts = await afterDeletions(report, target, { past, live, read }, options)
-  const parts = await readMissingParts(sides, past.resources, facts, (what) =>
-    warn(report, printable(`Cannot check whether the application needs ${what}`)),
-  )
-  const planned = withParts(planObjectRestore(facts), parts, facts, options.clusterObjects)
+  const { planned, unmet } = await planWithNeeds(report, { sides, past, live, facts }, options)
   const steps = await withRefusals(target, planned, options.yes)
   refuseRecreated(sides, past.namespace, facts, steps)
+  await checkEarlierBackups(
+    { report, stop },
+    {
+      findDeleted: sides.past.findDeleted,
+      known: [...ownItems(past), ...ownItems(live, false)],
+      steps,
+      lacksNeeds: unmet.some(isFatal),
+    },
+  )
   const outcomes = new Map<Step, Outcome>(steps.map((step) => [step, { error: step.obstacle, warnings: [] }]))
   for (const warning of unclaimedWarnings(facts)) warn(report, printable(warning))
   if (options.yes) {
@@ -111,7 +119,48 @@ export async function restoreObjects(
     const pods = objectsOf(past).filter((object) => typeOf(object) === 'pod')
     if (options.waitMs > 0) await reportWait(report, target, outcomes, pods)
   }
-  return [...outcomes].map(([step, outcome]) => described(step, outcome))
+  return withUnmet(outcomes, unmet)
+}
+
+/** @returns the steps, and the needs that no step can meet */
+async function planWithNeeds(
+  report: Report,
+  sources: Sources,
+  options: RestoreOptions,
+): Promise<{ planned: Step[]; unmet: Need[] }> {
+  const { sides, past, facts } = sources
+  const own = planObjectRestore(facts).map((step) => {
+    const reason = step.action === 'create' && facts.needed.get(nameOf(step.object))
+    return reason ? warned(step, `it was not specified, but ${reason}`) : step
+  })
+  const accounts = facts.named.length > 0 ? (await readNeeds(sources, own)).accounts : undefined
+  const application = { namespace: options.namespace, accounts }
+  const parts = await readMissingParts(sides, past.resources, application, facts, (message) =>
+    warn(report, printable(message)),
+  )
+  const { unmet } = await readNeeds(sources, own, parts)
+  return {
+    planned: withParts(own, { parts, unmet }, facts, options.clusterObjects),
+    unmet: unmet.filter(({ state }) => state !== 'restorable'),
+  }
+}
+
+const isFatal = ({ state, strength }: Need): boolean => state === 'missing' && strength === 'required'
+
+/** A need is reported with its own step if it has one, and otherwise as a skipped object. */
+function withUnmet(outcomes: ReadonlyMap<Step, Outcome>, unmet: readonly Need[]): RestoredObject[] {
+  const rows = new Map([...outcomes].map(([step, outcome]) => [step.item, described(step, outcome)]))
+  for (const need of unmet) {
+    const { item } = need
+    const object = nameOf(item.object)
+    const same = [...rows].find(([one, row]) => row.object === object && one.namespace === item.namespace)
+    const row = same?.[1] ?? { object, action: 'skip', fields: [], warnings: [] }
+    const text = `${whoNeeds(need)}${item.namespace ? ` in the namespace ${item.namespace}` : ''}, but ${need.reason}`
+    if (isFatal(need)) row.error ??= text
+    else row.warnings.push(text)
+    if (!same) rows.set(item, row)
+  }
+  return [...rows.values()]
 }
 
 /**
@@ -199,12 +248,20 @@ export const withRefusals = (target: Target, steps: readonly Step[], isApplied: 
           ? step
           : { ...step, obstacle: message }
       if (isApplied || isNamespaceUnprepared(message) || message.includes('is being terminated')) return step
+      if (steps.some((one) => createsWhatIsMissing(one, message))) return step
       if (isWebhookUnreachable(message)) return warned(step, `it has to wait for a webhook: ${message}`)
       const freed = step.action === 'create' && withoutRefused(step.object, error)
       if (freed) return warned(step, freed.warning)
       return isRefusal(error) ? { ...step, obstacle: message } : step
     }
   })
+
+/** Admission rejects a pod whose class does not exist yet. */
+const createsWhatIsMissing = ({ action, object: { kind, metadata } }: Step, message: string): boolean =>
+  action === 'create' &&
+  [`no ${kind} with name ${metadata.name} was found`, `${kind} "${metadata.name}" not found`].some((text) =>
+    message.includes(text),
+  )
 
 const usageOf = (claim: AnyObject | undefined): string =>
   JSON.stringify([claim?.spec?.['storageClassName'], claim?.spec?.['resources']])

@@ -4,7 +4,7 @@ import { HoldfastError, hasCode, InvalidInputError, isErrno, messageOf } from '.
 import { asStep, type Progress } from '../../base/events.ts'
 import { masterFilesFormat } from '../../control-plane/kubeadm/manifests/master-files.ts'
 import { renderEncryption } from '../../kube/config/apiserver-files.ts'
-import { indexFormat, indexSnapshot } from '../../kube/etcd/snapshot-index.ts'
+import { indexFormat, indexSnapshot, listSnapshot } from '../../kube/etcd/snapshot-index.ts'
 import { encryptionFileIn } from '../../kube/kubeadm/static-pod.ts'
 import { type BackupAccess, missingSecretsKeys, withPlainSnapshot } from '../../operations/backups/secrets.ts'
 import { backupsOf, ownHistory } from '../../operations/backups/store.ts'
@@ -17,6 +17,8 @@ import { readSecretsKeys } from '../../state/pki/secrets-keys.ts'
 import { keys } from '../../state/store/keys.ts'
 import { backupForms, chooseBackup, whenTaken } from './choose-backup.ts'
 import { checkLatest, type Found, findBackup, type Search, type Wanted } from './find-backup.ts'
+import { type Deleted, findDeleted } from './find-deleted.ts'
+import type { Item } from './objects.ts'
 import { withDecompressed } from './open/decompress.ts'
 import { withOpenLock } from './open/folder.ts'
 
@@ -28,6 +30,8 @@ export interface Snapshot {
   takenAt?: string
   /** Set if a search chose it, and it has a recreated namespace: the IDs of each namespace's last backup. */
   recreated?: Record<'before' | 'after', string> | undefined
+  /** Set if a search chose it for a whole namespace. Finds what earlier backups have besides these objects. */
+  findDeleted?: ((known: readonly Item[]) => Promise<Deleted>) | undefined
   /** The cluster whose backup it is. */
   cluster?: string
   /** A cache key: equal only for the same content. */
@@ -72,9 +76,20 @@ async function backupFor(
   access: BackupAccess,
   backups: readonly Backup[],
   { word, wanted }: Choice,
-): Promise<Found> {
+): Promise<Found & Pick<Snapshot, 'findDeleted'>> {
   const { home, report, stop } = operation
   if (!wanted) return { backup: chooseBackup(backups, word, cluster.name, new Date()) }
+  const read = <T>(backup: Backup, reader: (file: string, namespace: string) => Promise<T>): Promise<T> =>
+    withScratchFile(join(home.dir, 'open'), (file) =>
+      withPlainSnapshot(operation, cluster, backup, { ...access, file }, (plain) =>
+        reader(plain, wanted.namespace).catch((error: unknown) => {
+          throw new HoldfastError(
+            'snapshot-unusable',
+            `Backup ${backup.id} cannot be read: ${messageOf(error)}`,
+          )
+        }),
+      ),
+    )
   const search = (progress?: Progress): Search => ({
     ...wanted,
     report,
@@ -85,22 +100,23 @@ async function backupFor(
     storedIndex: (backup) => storedIndex(operation, backup, access).catch(() => undefined),
     buildIndex(backup) {
       progress?.(`reading ${backup.id}, which has no usable index`)
-      return withScratchFile(join(home.dir, 'open'), (file) =>
-        withPlainSnapshot(operation, cluster, backup, { ...access, file }, (plain) =>
-          indexSnapshot(plain, wanted.namespace).catch((error: unknown) => {
-            throw new HoldfastError(
-              'snapshot-unusable',
-              `Backup ${backup.id} cannot be read: ${messageOf(error)}`,
-            )
-          }),
-        ),
-      )
+      return read(backup, indexSnapshot)
     },
   })
-  if (word === undefined)
-    return asStep(report, 'find', `Find the newest backup of ${wanted.namespace}`, (progress) =>
+  const deletedBefore = (chosen: Backup) => (known: readonly Item[]) =>
+    asStep(report, 'find-deleted', `Search earlier backups of ${wanted.namespace}`, (progress) => {
+      const listObjects = (backup: Backup) => {
+        progress(`reading ${backup.id}, ${whenTaken(backup.takenAt)}`)
+        return read(backup, listSnapshot)
+      }
+      return findDeleted({ ...search(), listObjects }, chosen, known)
+    })
+  if (word === undefined) {
+    const found = await asStep(report, 'find', `Find the newest backup of ${wanted.namespace}`, (progress) =>
       findBackup(search(progress)),
     )
+    return { ...found, findDeleted: wanted.objects.length === 0 ? deletedBefore(found.backup) : undefined }
+  }
   const backup = chooseBackup(backups, word, cluster.name, new Date())
   if (word === 'latest') await checkLatest(search(), backup)
   return { backup }
@@ -139,7 +155,7 @@ export async function snapshotOfCluster(
   // Another cluster's backup is only used if its ID is given.
   const backups = [...own, ...listed.filter((one) => one.id === choice.word && !own.includes(one))]
   const access = { source, ...(keyFile !== undefined && { keyFile }) }
-  const { backup, earlier } = await backupFor(operation, cluster, access, backups, choice)
+  const { backup, earlier, ...searches } = await backupFor(operation, cluster, access, backups, choice)
   operation.report({ type: 'note', message: `Using backup ${backup.id}, ${whenTaken(backup.takenAt)}.` })
   const ownEncryption = async (): Promise<string | undefined> => {
     if (cluster.declaration.cluster.spec.hosts)
@@ -155,6 +171,7 @@ export async function snapshotOfCluster(
     title: `backup ${backup.id}`,
     takenAt: backup.takenAt,
     recreated: earlier && { before: earlier.id, after: backup.id },
+    ...searches,
     cluster: cluster.name,
     identity: backup.sha256,
     encryption:

@@ -8,6 +8,8 @@ export interface RestoreFacts {
   past: readonly Item[]
   /** The objects that the user specified, by `nameOf`. */
   named: readonly string[]
+  /** The missing objects that are in scope because the specified ones need them, by `nameOf`, with the reason. */
+  needed: ReadonlyMap<string, string>
   /** By `nameOf`. */
   live: ReadonlyMap<string, AnyObject>
   /** The live PVs that the PVCs refer to, and those whose claimRef is in the namespace. */

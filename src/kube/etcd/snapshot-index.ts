@@ -67,6 +67,35 @@ export async function indexSnapshot(file: string, only?: string): Promise<Snapsh
   return { namespaces, resources: Object.fromEntries(resources), objects: objects?.join('') }
 }
 
+export interface StoredObject {
+  /** Its path in etcd, as in an index. */
+  resource: string
+  name: string
+  /** False for an encrypted object. */
+  hasOwner: boolean
+}
+
+/**
+ * The objects of a namespace in a snapshot file, except those that are terminating.
+ * @throws if the file is corrupt
+ */
+export async function listSnapshot(file: string, only: string): Promise<StoredObject[]> {
+  const objects: StoredObject[] = []
+  const seen = new Set<string>()
+  let count = 0
+  for (const { keyValue, isTombstone } of readRevisions(file)) {
+    if (++count % revisionsPerTurn === 0) await setImmediate()
+    const [key = '', resource = '', namespace, name = ''] =
+      keyForm.exec(`${bytesAt(keyValue, fields.key)}`) ?? []
+    if (namespace !== only || seen.has(key)) continue
+    seen.add(key)
+    const value = bytesAt(keyValue, fields.value)
+    if (!isTombstone && !isTerminating(value))
+      objects.push({ resource, name, hasOwner: hasMetadata(value, 'ownerReferences') })
+  }
+  return objects
+}
+
 /** A CRD is up to a megabyte of JSON, so only this part of its status is parsed. */
 function acceptedNames(definition: Buffer): string[] {
   const label = '"acceptedNames":'
@@ -77,20 +106,32 @@ function acceptedNames(definition: Buffer): string[] {
   return [kind.toLowerCase(), ...shortNames]
 }
 
+const isTerminating = (value: Buffer): boolean => hasMetadata(value, 'deletionTimestamp')
+
 /** False for an encrypted object. */
-function isTerminating(value: Buffer): boolean {
+function hasMetadata(value: Buffer, field: 'deletionTimestamp' | 'ownerReferences'): boolean {
   if (value.toString('latin1', 0, protobufMagic.length) === protobufMagic) {
     const metadata = bytesAt(bytesAt(value.subarray(protobufMagic.length), fields.raw), fields.metadata)
-    return bytesAt(metadata, fields.deletionTimestamp).length > 0
+    return bytesAt(metadata, fields[field]).length > 0
   }
-  if (!value.includes('"deletionTimestamp":"')) return false
-  const object = parseJson(value.toString()) as { metadata?: { deletionTimestamp?: string } } | undefined
-  return !!object?.metadata?.deletionTimestamp
+  if (!value.includes(`"${field}":${field === 'ownerReferences' ? '[' : '"'}`)) return false
+  const object = parseJson(value.toString()) as
+    | { metadata?: Record<string, string | unknown[] | null> }
+    | undefined
+  return !!object?.metadata?.[field]?.length
 }
 
 const protobufMagic = 'k8s\0'
 /** Protobuf field numbers in etcd's KeyValue, and in Kubernetes' Unknown, objects and ObjectMeta. */
-const fields = { key: 1, createRevision: 2, value: 5, raw: 2, metadata: 1, deletionTimestamp: 9 } as const
+const fields = {
+  key: 1,
+  createRevision: 2,
+  value: 5,
+  raw: 2,
+  metadata: 1,
+  deletionTimestamp: 9,
+  ownerReferences: 13,
+} as const
 const empty = Buffer.alloc(0)
 
 function bytesAt(message: Buffer, field: number): Buffer {

@@ -42,7 +42,7 @@ import type { ScratchHost } from './scratch-host.ts'
 import { serve } from './serve.ts'
 
 /** A snapshot, served read-only by a scratch etcd and apiserver. */
-export interface OpenSnapshot extends Pick<Snapshot, 'recreated'> {
+export interface OpenSnapshot extends Pick<Snapshot, 'recreated' | 'findDeleted'> {
   api: KubeApi
   /** Objects are read under `/registry`, whatever the snapshot's prefix is. */
   etcd: KeyValues
@@ -99,6 +99,7 @@ export async function openSnapshot(
     etcd: served.prefix ? withPrefix(etcd, served.prefix) : etcd,
     folder,
     recreated: snapshot.recreated,
+    findDeleted: snapshot.findDeleted,
     kubernetesVersion: served.kubernetesVersion,
     release() {
       clearInterval(inUse)
