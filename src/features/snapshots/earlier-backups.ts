@@ -79,6 +79,6 @@ export async function checkEarlierBackups(
   throw new InvalidInputError(
     'Specify a backup: the newest one has nothing to restore, but an earlier backup has deleted objects',
     [],
-    printable(`${describe(deleted)} If they were deleted on purpose, specify the newest backup's ID.`),
+    printable(`${describe(deleted)} If they were deleted on purpose, specify \`latest\`.`),
   )
 }

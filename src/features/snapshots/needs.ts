@@ -1,8 +1,5 @@
-import { messageOf } from '../../base/errors.ts'
-import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
 import { valueAt } from '../../spec/value-at.ts'
-import { ownItems } from './diff.ts'
-import { lacksFieldOwners } from './field-owners.ts'
+import { afterRestore, type Found, finder, keyOf, type Sources } from './find-need.ts'
 import {
   type AnyObject,
   apiVersionOf,
@@ -11,20 +8,15 @@ import {
   historyTypes,
   type Item,
   isClaim,
-  isDefaultAccount,
   isFinishedJob,
   isToken,
   nameOf,
-  pathOf,
-  type Resource,
   restoredFrom,
   templateOfClaim,
   typeOf,
-  unfinished,
 } from './objects.ts'
-import { type Contents, getExact } from './read-namespace.ts'
 import { holdsPod, type Reference, referencesOf, type Strength } from './references.ts'
-import type { RestoreFacts, Step } from './step.ts'
+import type { Step } from './step.ts'
 
 /** Follows references from the objects of a plan, to find what they need and the cluster would not have. */
 
@@ -34,12 +26,7 @@ export interface Need {
   /** What refers to it, by `nameOf`. */
   users: Set<string>
   strength: Strength
-  /**
-   * `restorable`: the snapshot has it, but the plan does not.
-   * `missing`: it cannot be restored from this snapshot.
-   * `unknown`: the cluster could not be asked.
-   */
-  state: 'restorable' | 'missing' | 'unknown'
+  state: NonNullable<Found['state']>
   /** Completes "X needs it, but …". Empty if it is restorable. */
   reason: string
 }
@@ -50,29 +37,12 @@ export interface Needs {
   accounts: string[]
 }
 
-export interface Sources {
-  sides: { past: { api: KubeApi }; live: KubeApi }
-  past: Contents
-  live: Pick<Contents, 'resources' | 'unreadable'>
-  facts: RestoreFacts
-}
-
-/** `object` is as it will be after the restore. Its own references are followed. */
-type Found = { object?: AnyObject | undefined } & Partial<Pick<Need, 'state' | 'reason'>>
-
 const strengths: Strength[] = ['possible', 'expected', 'required']
 const weaker = (one: Strength, other: Strength): Strength =>
   strengths.indexOf(one) < strengths.indexOf(other) ? one : other
 
 /** A restore cannot bring these back for the sake of another object. */
 const ignoredTypes = ['namespace', 'node', 'pod']
-
-/** Whether it exists, and no earlier restore has left it incomplete. */
-export const isSettled = (live: AnyObject | undefined): boolean =>
-  !!live &&
-  !live.metadata.deletionTimestamp &&
-  !live.metadata.annotations?.[unfinished] &&
-  !lacksFieldOwners(live)
 
 /** Whether it starts no pods of its own any more, or only those of a built-in owner that has the same template. */
 function isHistory(object: AnyObject): boolean {
@@ -95,17 +65,10 @@ function startsPods({ action, item: { object, resource }, live }: Step, { past, 
   return !resource.isCustom || !past.items.some(isItsWorkload)
 }
 
-const afterRestore = ({ action, object, live }: Step): AnyObject | undefined => {
-  if (action === 'skip') return undefined
-  return ['keep', 'finish'].includes(action) && !live?.metadata.deletionTimestamp ? live : object
-}
-
 const lacksKey = (object: AnyObject, key: string): boolean =>
   ['configmap', 'secret'].includes(typeOf(object)) &&
   !isToken(object) &&
   ['data', 'binaryData'].every((field) => valueAt(object, [field, key]) === undefined)
-
-const keyOf = ({ object, namespace = '' }: Item): string => `${namespace}/${nameOf(object)}`
 
 /**
  * Reads from the cluster and the snapshot what the namespace's contents do not answer.
@@ -194,103 +157,6 @@ function withoutKey({ object, namespace }: Item, key: string, { past }: Sources)
   return then && !lacksKey(then.object, key)
     ? `it no longer has the key ${key}. Restore it with --object ${nameOf(object)} --overwrite`
     : `it has no key ${key}. Add the key, or use an earlier backup`
-}
-
-const neither = 'neither the cluster nor this backup has it'
-
-/** Returns a function that looks up each object once. */
-function finder(
-  sources: Sources,
-  steps: readonly Step[],
-  parts: readonly Item[],
-): (target: Item) => Promise<Found> {
-  const { past, live, facts } = sources
-  const planned = new Map(steps.map((step) => [keyOf({ ...step.item, object: step.object }), step]))
-  const restorable = new Map(ownItems(past).map(({ object }) => [nameOf(object), object]))
-  const cache = new Map<string, Found>()
-  for (const part of parts) {
-    const namespace = part.namespace === facts.namespace ? undefined : part.namespace
-    cache.set(keyOf({ ...part, namespace }), { object: part.object })
-  }
-
-  function inNamespace({ object }: Item): Found {
-    const name = nameOf(object)
-    const [now, then] = [facts.live.get(name), restorable.get(name)]
-    const whyUnreadable = ({ unreadable }: Sources['live']) =>
-      unreadable.find(({ type }) => [typeOf(object), groupOf(object.apiVersion)].includes(type))?.reason
-    // Kubernetes creates this one in every namespace.
-    if (name === 'configmap/kube-root-ca.crt') return {}
-    if (now && !now.metadata.deletionTimestamp && (!then || isSettled(now))) return { object: now }
-    if (whyUnreadable(live))
-      return { state: 'unknown', reason: `it cannot be checked: ${whyUnreadable(live)}` }
-    if (then) return { object: then, state: 'restorable' }
-    if (isDefaultAccount(object)) return {}
-    const reason = whyUnreadable(past)
-      ? `the cluster does not have it, and the backup's cannot be read: ${whyUnreadable(past)}`
-      : `${neither}. Create it, or restore it from an earlier backup with --object ${name} and no BACKUP`
-    return { state: 'missing', reason }
-  }
-
-  async function lookUp(target: Item): Promise<Found> {
-    const step = planned.get(keyOf(target))
-    // A step's own obstacle already fails the restore.
-    if (step && (step.action !== 'skip' || step.obstacle)) return { object: afterRestore(step) }
-    if (step) return { state: 'missing', reason: 'it is skipped' }
-    // A PVC's step reports a volume that is gone.
-    if (typeOf(target.object) === 'persistentvolume') {
-      const volume = facts.volumes.get(target.object.metadata.name)
-      return { object: volume && { ...target.object, ...volume } }
-    }
-    if (target.resource.isNamespaced && !target.namespace) return inNamespace(target)
-    return findOutside(sources, target).catch((error: unknown) => ({
-      state: 'unknown',
-      reason: `it cannot be checked: ${messageOf(error)}`,
-    }))
-  }
-
-  return async (target) => {
-    const found = cache.get(keyOf(target)) ?? (await lookUp(target))
-    cache.set(keyOf(target), found)
-    return found
-  }
-}
-
-async function findOutside({ sides, live }: Sources, target: Item): Promise<Found> {
-  const { resource, object, namespace } = target
-  // The cluster may serve another version than the snapshot.
-  const served: Resource =
-    live.resources.find(({ group, kind }) => group === resource.group && kind === resource.kind) ?? resource
-  const now = await sides.live.tryGet<AnyObject>(
-    pathOf({ ...target, object: { ...object, apiVersion: apiVersionOf(served) } }, ''),
-  )
-  if (now && !now.metadata.deletionTimestamp) return { object: now }
-  const missing = (reason: string): Found => ({ state: 'missing', reason })
-  if (namespace && !(await isActive(sides.live, namespace)))
-    return missing(`its namespace is gone. Restore that with --namespace ${namespace}`)
-  let then: AnyObject | undefined
-  try {
-    then = await getExact(sides.past.api, pathOf(target, ''))
-  } catch (error) {
-    if (!isKubeReason(error, 'NotFound'))
-      return missing(`the cluster does not have it, and the backup's cannot be read: ${messageOf(error)}`)
-  }
-  if (then && !then.metadata.deletionTimestamp) return { object: then, state: 'restorable' }
-  if (resource.kind === 'StorageClass' && (await hasFreeVolume(sides.live, object.metadata.name))) return {}
-  return missing(`${neither}. Create it, or use an earlier backup`)
-}
-
-export async function isActive(api: KubeApi, namespace: string): Promise<boolean> {
-  const found = await api.tryGet(`/api/v1/namespaces/${namespace}`)
-  return !!found && !found.metadata?.deletionTimestamp
-}
-
-/** Static PVs are matched by their class name, which needs no StorageClass object. */
-async function hasFreeVolume(api: KubeApi, className: string): Promise<boolean> {
-  let isFound = false
-  await api.each<AnyObject>('/api/v1/persistentvolumes', ({ spec }) => {
-    isFound ||= spec?.['storageClassName'] === className && !valueAt(spec, ['claimRef', 'uid'])
-  })
-  return isFound
 }
 
 /** Such as `deployment.apps/web and 2 more need it`. */

@@ -2,7 +2,8 @@ import { messageOf } from '../../base/errors.ts'
 import { mapLimit } from '../../base/pool.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { valueAt } from '../../spec/value-at.ts'
-import { isActive, type Need, whoNeeds } from './needs.ts'
+import { isActive } from './find-need.ts'
+import { type Need, whoNeeds } from './needs.ts'
 import {
   type AnyObject,
   apiVersionOf,

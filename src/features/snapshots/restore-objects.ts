@@ -9,7 +9,8 @@ import type { Operation } from '../../operations/operation.ts'
 import { applyRestore } from './apply.ts'
 import { diffNamespace, type FieldChange, type NamespaceDiff, ownItems } from './diff.ts'
 import { checkEarlierBackups } from './earlier-backups.ts'
-import { type Need, readNeeds, type Sources, whoNeeds } from './needs.ts'
+import type { Sources } from './find-need.ts'
+import { type Need, readNeeds, whoNeeds } from './needs.ts'
 import { type AnyObject, isClaim, nameOf, restoredFrom, typeOf } from './objects.ts'
 import { readMissingParts, withParts } from './outside.ts'
 import { planObjectRestore } from './plan.ts'
@@ -95,6 +96,7 @@ export async function restoreObjects(
   const { planned, unmet } = await planWithNeeds(report, { sides, past, live, facts }, options)
   const steps = await withRefusals(target, planned, options.yes)
   refuseRecreated(sides, past.namespace, facts, steps)
+  const searchedAtMs = performance.now()
   await checkEarlierBackups(
     { report, stop },
     {
@@ -104,6 +106,8 @@ export async function restoreObjects(
       lacksNeeds: unmet.some(isFatal),
     },
   )
+  // The search does not count as waiting.
+  target.deadlineMs += performance.now() - searchedAtMs
   const outcomes = new Map<Step, Outcome>(steps.map((step) => [step, { error: step.obstacle, warnings: [] }]))
   for (const warning of unclaimedWarnings(facts)) warn(report, printable(warning))
   if (options.yes) {
