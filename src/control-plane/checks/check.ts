@@ -44,7 +44,7 @@ export function outcome(
   summary: string,
   { unchecked = [], risks = [] }: { unchecked?: readonly string[]; risks?: readonly string[] } = {},
 ): CheckOutcome {
-  if (missing.length > 0) return failed(missing.join('; '))
+  if (missing.length > 0) return failed([...missing, ...risks].join('; '))
   if (unchecked.length > 0) return notChecked([...unchecked, ...risks].join('; '))
   return risks.length > 0 ? warned(risks.join('; ')) : passed(summary)
 }

@@ -43,6 +43,13 @@ test.each([
   expect(statusOf(outcome(missing, 'fine', more))).toBe(status)
 })
 
+test('a failure does not hide a risk', () => {
+  expect(outcome(['the spare is down'], 'fine', { risks: ['two masters share a zone'] })).toMatchObject({
+    ok: false,
+    reason: expect.stringContaining('share a zone'),
+  })
+})
+
 test.each([
   [[passed('a'), notChecked('b'), warned('c'), failed('d')], 'failed', false, ['d']],
   [[passed('a'), notChecked('b'), warned('c')], 'warning', true, ['c']],
