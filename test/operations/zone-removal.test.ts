@@ -19,6 +19,7 @@ async function move({ ready = ['old', 'other'], zones = ['b', 'b'], cloudOnly = 
   const isReady = new Set(ready)
   const cluster = {
     name: 'shop',
+    declaration: { groups: [] },
     cloud: {
       observe: async () => ({
         endpoint: {},
@@ -28,6 +29,7 @@ async function move({ ready = ['old', 'other'], zones = ['b', 'b'], cloudOnly = 
     },
     provider: { apply: async () => (ids = ['other', 'new']) },
     api: {
+      tryGet: async () => undefined,
       each: async (_, visit) => {
         for (const name of ['old', 'other', 'new']) {
           const conditions = [{ type: 'Ready', status: isReady.has(name) ? 'True' : 'False' }]

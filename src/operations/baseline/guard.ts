@@ -37,6 +37,8 @@ const recordWithinMs = 10_000
 const isUnreadable = (error: unknown): error is HoldfastError =>
   hasCode(error, 'format-too-new', 'record-broken')
 
+const isFinal = (error: unknown): boolean => isUnreadable(error) || !(error instanceof HoldfastError)
+
 export function openGuard(operation: Operation, change: Change): Guard {
   const context = contextOf(operation, change)
   const { broken, withApi, warnOnce } = context
@@ -51,7 +53,7 @@ export function openGuard(operation: Operation, change: Change): Guard {
     if (comparison) return comparison
     try {
       const record = () => withApi((api) => recordBaseline(context, api))
-      const recorded = await retry(record, { timeoutMs, everyMs: 1_000 }, isUnreadable)
+      const recorded = await retry(record, { timeoutMs, everyMs: 1_000 }, isFinal)
       if (!isAnnounced) await announce(context, recorded)
       isAnnounced = true
       comparison = openComparison(context, tester, recorded)

@@ -64,7 +64,8 @@ async function judged(
 
 const replacing = (from: string, to: string) => ({ edit: (text: string) => text.replace(from, to) })
 
-describe('after a change by hand', () => {
+// Other checks wait for an API that is not there.
+describe.concurrent('after a change by hand', () => {
   test.each<[string, string, Changes, string]>([
     ['a name', 'abc', { names: ['kube.shop.example'] }, 'apiserver certificate lacks kube.shop.example'],
     ['an address on most masters', 'ab', { names: ['192.0.2.7'] }, 'lacks 192.0.2.7'],
