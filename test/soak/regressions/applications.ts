@@ -9,6 +9,8 @@ import { createNamespace, readyPods, untilReady } from '../../e2e/support/lived-
 /** The webhook's pods need this file on their node. */
 export const licence = '/etc/policy-licence'
 
+const runc = '$(PATH=$PATH:/opt/holdfast/bin command -v runc)'
+
 const drop = (match: string) =>
   `nft 'add table inet fault; add chain inet fault drops { type filter hook forward priority -10; }; add rule inet fault drops ${match} drop'`
 
@@ -34,8 +36,8 @@ export const faults = [
   },
   {
     name: 'the runtime',
-    cause: 'mount --bind /bin/false /opt/holdfast/bin/runc',
-    repair: 'umount --lazy /opt/holdfast/bin/runc',
+    cause: `mount --bind /bin/false ${runc}`,
+    repair: `umount --lazy ${runc}`,
     says: /runc|kube-proxy/,
   },
   {
