@@ -1,6 +1,7 @@
 import { HoldfastError } from '../../base/errors.ts'
 import type { CheckResult } from '../../control-plane/checks/check.ts'
 import { gatewayUnit } from '../../control-plane/kubeadm/host/paths.ts'
+import { isZoneWarning } from '../../core/healing/zones.ts'
 import { type Healing, healingOf } from '../../spec/healing.ts'
 import { hasSpares } from '../../spec/host-roles.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
@@ -29,11 +30,15 @@ export function declaredHealing({ spec }: ClusterSpec): HostHealing | undefined 
  * `healing` keep nothing from healing. Pure.
  */
 export const obstacleIn = (results: readonly CheckResult[]): string | undefined =>
-  results.find(
-    ({ name, ok, note }) =>
-      ['api', 'agents', 'stopped', 'healing', 'masters'].includes(name) &&
-      (!ok || (note === 'warning' && name !== 'healing')),
-  )?.reason
+  results
+    .find(
+      ({ name, ok, note }) =>
+        ['api', 'agents', 'stopped', 'healing', 'masters'].includes(name) &&
+        (!ok || (note === 'warning' && name !== 'healing')),
+    )
+    ?.reason.split('; ')
+    .filter((part) => !isZoneWarning(part))
+    .join('; ')
 
 export const mayNeedHealing = (drill: Drill): boolean =>
   drill.target !== 'worker' && (isKill(drill) || drill.name === 'hang-machine')
