@@ -5,7 +5,7 @@ import { parseAllDocuments, stringify } from 'yaml'
 import { kubernetes } from '../../src/base/constants.ts'
 import { nodes, type Target, targetOf } from './support/client.ts'
 import { everythingHasVersion, nothingLost } from './support/expectations.ts'
-import { followHoldfast, holdfast, mustRun } from './support/holdfast.ts'
+import { askJson, followHoldfast, holdfast, mustRun } from './support/holdfast.ts'
 import { idsOf, inventory } from './support/machines.ts'
 import { base, clusterName } from './support/place.ts'
 import { formerVersion, sharedCluster } from './support/state.ts'
@@ -61,6 +61,9 @@ test('an upgrade stops when a machine is late, continues, survives a kill, and r
   expect((await inventory()).volumes.map(({ id }) => id).sort()).toEqual(volumes)
   const labelled = (await nodes(target)).filter(({ metadata }) => metadata.labels['rolled'] === 'yes')
   expect(labelled.map(({ metadata }) => metadata.name).sort()).toEqual(after.toSorted())
+  expect(await askJson(['backup', 'list', clusterName])).toContainEqual(
+    expect.objectContaining({ manual: true, kubernetesVersion: formerVersion }),
+  )
   expect((await holdfast(rolling)).out).toMatch(/up to date/)
   await everythingHasVersion(target, kubernetes.defaultVersion)
 })

@@ -36,7 +36,9 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
       if (polls++ % pollsPerRead === 0) everyMs = await declaredIntervalMs(context)
       const due = (): EtcdName[] => ETCD_NAMES.filter((etcd) => isDue(taken, etcd, Date.now(), everyMs))
       // Listing may cost money, and is unnecessary while the known backups are recent.
-      if (due().length > 0) taken = await backups.list(new Date(Date.now() - everyMs))
+      // A manual backup does not count, because it may be deleted in the meantime.
+      if (due().length > 0)
+        taken = (await backups.list(new Date(Date.now() - everyMs))).filter(({ manual }) => !manual)
       const work = due().map((etcd) => () => backUp(etcd, { etcd, manual: false }))
       if (backups.prune && performance.now() - prunedMs > pruneEveryMs) {
         prunedMs = performance.now()
