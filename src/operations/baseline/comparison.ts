@@ -1,5 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { asStep, type Progress } from '../../base/events.ts'
+import { asStep, asWait, type Progress } from '../../base/events.ts'
 import { mapLimit } from '../../base/pool.ts'
 import { afterBeginning, afterPassing, type Effect, isSuspect } from '../../core/baseline/baseline.ts'
 import { type NodeFailure, type NodeResult, ownFailures } from '../../core/baseline/compare.ts'
@@ -180,16 +180,19 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
     async admits(node) {
       // A step that only uncordons may come before a repair, so it does not wait.
       const isOwnStep = running?.takes.includes(node) === true
-      const failures = await asStep(operation.report, `test ${node}`, `Test pods on ${node}`, (progress) =>
+      const deadline = performance.now() + (isOwnStep ? timeoutMs : 0)
+      const test = (progress: Progress): Promise<NodeFailure[]> =>
         tester.until(
           baseline,
           { names: [node] },
-          {
-            deadline: performance.now() + (isOwnStep ? timeoutMs : 0),
-            progress,
-            obstacles: ({ failures, results }) => ownFailures(node, failures, results),
-          },
-        ),
+          { deadline, progress, obstacles: ({ failures, results }) => ownFailures(node, failures, results) },
+        )
+      const failures = await asWait(
+        operation.report,
+        `test ${node}`,
+        `Test pods on ${node}`,
+        test,
+        ({ length }) => length === 0,
       )
       isTested ||= tester.proven.has(node)
       untested.add(node)
