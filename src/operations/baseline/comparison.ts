@@ -170,7 +170,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
       running = effect
       lasting = []
       isTested &&= effect.onlyAddsMachines
-      tester.forget([...effect.takes, ...effect.changes])
+      tester.forget(effect)
       for (const node of effect.takes) untested.delete(node)
       for (const node of effect.changes) untested.add(node)
       Object.assign(baseline, afterBeginning(baseline, effect), { pending })

@@ -1,6 +1,6 @@
 import { messageOf } from '../../base/errors.ts'
 import type { Progress } from '../../base/events.ts'
-import { type Baseline, isNew, nodeTests, testsDueOn } from '../../core/baseline/baseline.ts'
+import { type Baseline, type Effect, isNew, nodeTests, testsDueOn } from '../../core/baseline/baseline.ts'
 import { type NodeFailure, type NodeResult, ownFailures, resultsDue } from '../../core/baseline/compare.ts'
 import { failure, warning } from '../../kube/smoke-test/findings.ts'
 import { type SmokeTestNode, sample } from '../../kube/smoke-test/nodes.ts'
@@ -41,14 +41,16 @@ export interface NodeTester {
   ): Promise<NodeFailure[]>
   /** The nodes that have passed since they last changed. */
   readonly proven: ReadonlySet<string>
-  /** Call it when these nodes change. */
-  forget(names: readonly string[]): void
+  /** Call it when these steps begin. */
+  forget(effect: Pick<Effect, 'takes' | 'changes'>): void
   /** The nodes that have failed a test of their own in their last attempt. */
   faulty(): string[]
 }
 
 export function openNodeTester({ operation, cluster, broken, warnOnce }: GuardContext): NodeTester {
   const [loaded, proven, faulty] = [new Set<string>(), new Set<string>(), new Set<string>()]
+  /** Their Nodes stay Ready for a while. */
+  const removed = new Set<string>()
   let round = 0
   const usable = (all: readonly SmokeTestNode[], { nodes }: Known): SmokeTestNode[] =>
     all.filter(({ name, leftOut }) => !leftOut && !broken.includes(name) && nodes[name] !== false)
@@ -89,7 +91,8 @@ export function openNodeTester({ operation, cluster, broken, warnOnce }: GuardCo
   async function attempt(known: Known, request: TestRequest, startMs: number): Promise<Attempt> {
     const { names, withNew, withSample } = request
     let [wanted, notReady] = [names, [] as string[]]
-    function choose(all: readonly SmokeTestNode[]): SmokeTestNode[] {
+    function choose(listed: readonly SmokeTestNode[]): SmokeTestNode[] {
+      const all = listed.filter(({ name }) => !removed.has(name))
       const hasJoined = (name: string): boolean => isNew(known, name) && !proven.has(name)
       const due = all.filter(({ name }) => names.includes(name) || (withNew && hasJoined(name)))
       notReady = due.flatMap(({ name, leftOut }) =>
@@ -133,8 +136,9 @@ export function openNodeTester({ operation, cluster, broken, warnOnce }: GuardCo
   return {
     record,
     proven,
-    forget(names) {
-      for (const name of names) for (const set of [proven, faulty]) set.delete(name)
+    forget({ takes, changes }) {
+      for (const name of [...takes, ...changes]) for (const set of [proven, faulty]) set.delete(name)
+      for (const name of takes) if (!changes.includes(name)) removed.add(name)
     },
     faulty: () => [...faulty],
     once: (known, request) => attempt(known, request, longTimeouts.startMs),

@@ -36,7 +36,7 @@ function wayBack(cluster: string, { action, takes }: LastStep): string {
     return `To undo the upgrade of its kubelet, but not of its runtime, run \`holdfast upgrade cluster ${cluster} --revert-kubelet ${takes[0]} --yes\`.`
   if (action === 'upgrade-control-plane')
     return `To undo a patch upgrade, run \`holdfast upgrade cluster ${cluster} --kubernetes-version PREVIOUS --yes\`. A minor upgrade cannot be undone.`
-  if (action === 'replace-machine')
+  if (action === 'replace-machine' || action === 'set-group')
     return `To go back, ${revert}, and run \`holdfast rolling-update cluster ${cluster} --yes\`.`
   if (/^(name-endpoint|use-endpoint|add-members|.*-masters?)$/.test(action))
     return `To go back, run \`holdfast host convert ${cluster} --undo --yes\`.`
