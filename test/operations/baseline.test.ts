@@ -253,6 +253,14 @@ test('a revert neither stops nor leaves its nodes cordoned, but reports at the e
   expect(cordoned().length).toBeLessThan(3)
 })
 
+test('a changed node is cordoned if the pods of the next drain fail on it', async () => {
+  const { deploy, reboot, cordoned } = await shop()
+
+  await reboot(['c', 'a'], (node) => node === 'a' && deploy({ ready: ['b'], failing: ['c'] }))
+
+  expect(cordoned()).toEqual(['c'])
+})
+
 test('a regression in the last step fails the command, and the next one too', async () => {
   const { deploy, reboot } = await shop()
 

@@ -63,9 +63,18 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
     return held
   }
 
-  /** A fault of the whole cluster must not cordon every node, so only the last ones to change count. */
-  const holdSuspects = (others: readonly string[] = []): Promise<string[]> =>
-    hold([...tester.faulty(), ...others].filter((node) => isSuspect(baseline, node)))
+  /**
+   * A fault of the whole cluster must not cordon every node, so only the last ones to change count. A surge machine has
+   * passed a comparison while it was still empty, so after a drain, pods count on every changed node.
+   * @param ofPods the nodes on which applications fail
+   */
+  function holdSuspects(ofPods: readonly string[] = []): Promise<string[]> {
+    const hasNewPods = (node: string): boolean =>
+      !!baseline.lastStep?.takes.length && baseline.changed.includes(node) && ofPods.includes(node)
+    return hold(
+      [...tester.faulty(), ...ofPods].filter((node) => isSuspect(baseline, node) || hasNewPods(node)),
+    )
+  }
 
   async function stop(isDone: boolean, failures: NodeFailure[], lagging: Lagging[]): Promise<never> {
     for (const { key } of lagging) Object.assign(baseline.workloads[key] ?? {}, { hasRegressed: true })
