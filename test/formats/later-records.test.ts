@@ -1,5 +1,6 @@
 import { cpSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { gunzipSync } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { sampleRecords } from '../../scripts/fixture-records.ts'
 import { exportOf, type OldCommit } from '../../scripts/old-release.ts'
@@ -13,8 +14,11 @@ import {
   writeRevision,
 } from '../../src/control-plane/kubeadm/host/revision.ts'
 import { snapshotKeyOf, unsealFile } from '../../src/control-plane/kubeadm/pki/snapshot-key.ts'
+import { readKeptKubelet } from '../../src/control-plane/kubeadm/steps/kept-kubelet.ts'
 import { readFleet } from '../../src/features/fleet/records.ts'
 import { readTurn } from '../../src/features/fleet/upgrade/record.ts'
+import { readVacancies } from '../../src/kube/succession/vacancies.ts'
+import { readBaseline } from '../../src/kube/workloads/stored-baseline.ts'
 import { derivedKey } from '../../src/state/backups/age.ts'
 import { openFileStore } from '../../src/state/store/file.ts'
 import { readSet, specRecords } from '../../src/state/store/record-set.ts'
@@ -146,5 +150,33 @@ describe('what 98af800e wrote', () => {
 
     expect(unfinished).toMatchObject({ 'shop/groups/nodes.yaml': 'size: 1\n' })
     expect(texts).toEqual({ 'shop/cluster.yaml': 'name: new\n', 'shop/groups/nodes.yaml': 'size: 2\n' })
+  })
+})
+
+describe('what 8ceefcce wrote', () => {
+  const textOf = (name: string) =>
+    readFileSync(join(import.meta.dirname, `../fixtures/8ceefcce/${name}.json`), 'utf8')
+  const fieldsOf = (text: string) => withoutVersion(JSON.parse(text))
+
+  test('a baseline keeps every field', async () => {
+    const stored = JSON.parse(textOf('baseline'))
+    const text = String(gunzipSync(Buffer.from(stored.binaryData['baseline.json.gz'], 'base64')))
+
+    expect(await readBaseline({ tryGet: async () => stored })).toEqual(fieldsOf(text))
+  })
+
+  test('a replaced node keeps every field', async () => {
+    const stored = JSON.parse(textOf('replaced-nodes'))
+
+    expect([...(await readVacancies({ tryGet: async () => stored }))]).toEqual([
+      ['nodes-1', fieldsOf(stored.data['nodes-1'])],
+    ])
+  })
+
+  test('the record of a previous kubelet keeps every field', async () => {
+    const text = textOf('previous-kubelet')
+    const run = async () => ({ stdout: `/var/lib/holdfast/kubelets/previous.json ${btoa(text)}` })
+
+    expect(await readKeptKubelet({ name: 'a', run })).toEqual(fieldsOf(text))
   })
 })
