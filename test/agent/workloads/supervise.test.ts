@@ -38,6 +38,20 @@ function agent(name: string, start = async (): Promise<void> => {}) {
   return { workloads, said, done, clock, socketPath }
 }
 
+// It goes first, because a link in this process would keep reporting the same variable.
+test("the recycle bin's size is unknown once the process has exited", async () => {
+  const { workloads, socketPath } = agent('size')
+  const size = { volumes: 2, bytes: 20, boundBytes: 50 }
+  workloads.assign({})
+  const process = connect(socketPath)
+
+  process.write(lineOf({ waiting: {}, binSize: size }))
+  await until(() => binSize.current).toEqual(size)
+  process.destroy()
+
+  await until(() => binSize.current).toBeUndefined()
+})
+
 test.each<[string, Partial<Signs>, string | undefined, boolean]>([
   ['it reported a moment ago', {}, undefined, false],
   ['it is starting', { isConnected: false }, undefined, false],
@@ -96,19 +110,6 @@ test('the agent knows what unhealthy nodes hold only while the process reports',
 
   expect(workloads.losses()).toEqual({})
   process.destroy()
-})
-
-test("the recycle bin's size is unknown once the process has exited", async () => {
-  const { workloads, socketPath } = agent('size')
-  const size = { volumes: 2, bytes: 20, boundBytes: 50 }
-  workloads.assign({})
-  const process = connect(socketPath)
-
-  process.write(lineOf({ waiting: {}, binSize: size }))
-  await until(() => binSize.current).toEqual(size)
-  process.destroy()
-
-  await until(() => binSize.current).toBeUndefined()
 })
 
 test('a process that hangs is reported and then restarted, and one that exits is reported immediately', async () => {
