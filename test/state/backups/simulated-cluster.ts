@@ -10,7 +10,7 @@ import * as kube from '../../../src/kube/api/api.ts'
 import { readRevisions } from '../../../src/kube/etcd/database.ts'
 import { parseMessage } from '../../../src/kube/etcd/protobuf.ts'
 import * as etcdView from '../../../src/kube/etcd/view.ts'
-import * as comparison from '../../../src/operations/baseline/for-plan.ts'
+import * as comparison from '../../../src/operations/baseline/guard.ts'
 import { applyCluster } from '../../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../../src/operations/cluster/create.ts'
 import * as components from '../../../src/operations/components/component.ts'
@@ -85,10 +85,14 @@ export async function simulatedCluster(kubernetesVersion: string): Promise<Simul
   replaceCloud(cluster)
   replaceClients(cluster)
   // The simulated machines run no pods.
-  vi.spyOn(comparison, 'guardSteps').mockImplementation(({ stop }, _cluster, _steps, { drain }) => ({
-    guard: undefined,
-    drain: { ...drain, stop },
-  }))
+  const nothing = async () => {}
+  vi.spyOn(comparison, 'openGuard').mockReturnValue({
+    before: nothing,
+    admits: async () => true,
+    test: async () => new Map(),
+    abandon: nothing,
+    finish: nothing,
+  })
   vi.spyOn(parser, 'parseDocuments').mockImplementation(parseOnce)
   await createCluster(operation, declare({ kubernetesVersion, masters: 3, workers: 1 }))
   await givePki(operation)
