@@ -171,6 +171,8 @@ export interface DrainSettings {
   /** For each node. */
   timeoutMs?: number
   stop?: AbortSignal
+  /** Runs once a node is cordoned, before its pods are evicted. */
+  beforeDrain?(node: string, progress: (detail: string) => void): Promise<void>
   /** Tests a changed node before it gets applications back. */
   admits?(node: string): Promise<boolean>
 }

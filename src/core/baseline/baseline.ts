@@ -96,6 +96,27 @@ export function afterBeginning(baseline: Baseline, { action, title, takes, chang
   }
 }
 
+/**
+ * The running steps have stopped before they changed these nodes, so the step before them is the last. Pure.
+ * @param former the baseline before they began
+ */
+export function afterSparing(
+  baseline: Baseline,
+  former: Baseline,
+  { steps }: Effect,
+  spared: readonly string[],
+): Baseline {
+  const restored = (list: 'changed' | 'suspects'): string[] =>
+    baseline[list].filter((node) => !spared.includes(node) || former[list].includes(node))
+  return {
+    ...baseline,
+    changed: restored('changed'),
+    suspects: restored('suspects'),
+    pending: union(steps, baseline.pending),
+    lastStep: former.lastStep,
+  }
+}
+
 /** @param proven the nodes that have passed their tests. Pure. */
 export function afterPassing(baseline: Baseline, proven: readonly string[]): Baseline {
   const joined = proven.filter((node) => isNew(baseline, node))

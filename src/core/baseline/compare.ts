@@ -25,7 +25,7 @@ export type Verdict =
   | { state: 'short' | 'unsteady'; ready: number; required: number }
 
 /** A node whose clock is ahead delays this by no more than a crash would. */
-const isSteady = ({ steadyAtMs }: PodStatus, nowMs: number): boolean =>
+export const isSteady = ({ steadyAtMs }: PodStatus, nowMs: number): boolean =>
   steadyAtMs <= nowMs || steadyAtMs - nowMs > steadyAfterMs.crash
 
 /** @param awaitsRollouts Holdfast's own rollouts have to finish */

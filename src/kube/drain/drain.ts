@@ -1,18 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../../base/errors.ts'
 import type { Progress } from '../../base/events.ts'
-import { isKubeReason, KubeApiError } from '../api/api.ts'
+import { KubeApiError } from '../api/api.ts'
 import { matches } from '../api/label-selector.ts'
 import { isReady, type Node, type PodDisruptionBudget } from '../api/objects.ts'
 import { cordon } from './cordon.ts'
 import {
   canSchedule,
   type DrainApi,
+  evict,
   isPodGone,
   type LeavingPod,
   listLeavingPods,
   nameOf,
-  pathOf,
 } from './pods.ts'
 import { findHolds, findServedWebhooks, type ServedWebhook, serves } from './webhooks.ts'
 
@@ -24,6 +24,8 @@ export interface DrainOptions {
   /** Ends the drain early. */
   stop?: AbortSignal
   progress: Progress
+  /** Runs once the node is cordoned, before its pods are evicted. Its time does not count. */
+  beforeDrain?(node: string, progress: Progress): Promise<void>
   /** For tests. */
   clock?: { nowMs(): number; sleep(ms: number): Promise<unknown> }
 }
@@ -44,6 +46,7 @@ interface Drain {
   api: DrainApi
   node: string
   nowMs(): number
+  afterCordon(): Promise<void>
   /** Listed once, because a pod that tolerates the cordon comes back as often as it is evicted. */
   pods?: { staying: LeavingPod[]; webhooks: ServedWebhook[] }
   /** Pods that are terminating, and when they count as stuck. */
@@ -71,8 +74,13 @@ interface Waiting {
 export async function drainNode(api: DrainApi, node: string, options: DrainOptions): Promise<void> {
   const { timeoutMs = defaultTimeoutMs, stop, progress, isBroken = false } = options
   const clock = options.clock ?? { nowMs: () => performance.now(), sleep }
-  const drain: Drain = { api, node, isBroken, nowMs: clock.nowMs, terminating: new Map() }
-  const deadline = clock.nowMs() + timeoutMs
+  let deadline = clock.nowMs() + timeoutMs
+  async function afterCordon(): Promise<void> {
+    const beganMs = clock.nowMs()
+    await options.beforeDrain?.(node, progress)
+    deadline += clock.nowMs() - beganMs
+  }
+  const drain: Drain = { api, node, isBroken, nowMs: clock.nowMs, afterCordon, terminating: new Map() }
   for (;;) {
     const waiting = await advance(drain).catch((error: unknown): Waiting => {
       // For example, an apiserver has just stopped, or a webhook rejects the cordon.
@@ -95,6 +103,7 @@ async function advance(drain: Drain): Promise<Waiting | undefined> {
   if (isLost(drain, node)) return abandon(drain, node)
   if (!drain.pods) {
     await cordon(api, node)
+    await drain.afterCordon()
     const staying = await listLeavingPods(api, drain.node)
     drain.pods = { staying, webhooks: await findServedWebhooks(api, staying) }
   }
@@ -169,27 +178,6 @@ async function evictAll(drain: Drain, pods: readonly LeavingPod[]): Promise<Wait
   const why = refused.get(pod) ?? ''
   const reason = isAboutBudget(why) ? await describeBudgets(drain.api, pod) : `${nameOf(pod)}: ${why}`
   return { reason: `${reason}${andMore(refused.size - 1)}`, pauseMs: refusedPauseMs }
-}
-
-/** Returns the apiserver's reason if the eviction is rejected. */
-async function evict(api: DrainApi, pod: LeavingPod): Promise<string | undefined> {
-  const { name, namespace, uid, isTerminating } = pod
-  if (isTerminating) return undefined
-  try {
-    await api.create(`${pathOf(pod)}/eviction`, {
-      apiVersion: 'policy/v1',
-      kind: 'Eviction',
-      metadata: { name, namespace },
-      // A StatefulSet's replacement pod has the same name, on another node.
-      deleteOptions: { preconditions: { uid } },
-    })
-    return undefined
-  } catch (error) {
-    if (!(error instanceof KubeApiError)) throw error
-    // The apiserver checks the budget before the UID precondition.
-    const isGone = isKubeReason(error, 'NotFound') || (await isPodGone(api, pod).catch(() => false))
-    return isGone ? undefined : error.message
-  }
 }
 
 /** Checks the pods in order and stops at the first that still exists, so that large pods are not read repeatedly. */

@@ -1,4 +1,4 @@
-import type { KubeApi } from '../api/api.ts'
+import { isKubeReason, type KubeApi, KubeApiError } from '../api/api.ts'
 import { isReady, type Node, type Pod, type PodSpec, type Taint } from '../api/objects.ts'
 
 /** The requests that a drain makes. */
@@ -35,6 +35,27 @@ export async function listLeavingPods(api: DrainApi, node: string): Promise<Leav
   }
 }
 
+/** Returns the apiserver's reason if the eviction is rejected. */
+export async function evict(api: DrainApi, pod: LeavingPod): Promise<string | undefined> {
+  const { name, namespace, uid, isTerminating } = pod
+  if (isTerminating) return undefined
+  try {
+    await api.create(`${pathOf(pod)}/eviction`, {
+      apiVersion: 'policy/v1',
+      kind: 'Eviction',
+      metadata: { name, namespace },
+      // A StatefulSet's replacement pod has the same name, on another node.
+      deleteOptions: { preconditions: { uid } },
+    })
+    return undefined
+  } catch (error) {
+    if (!(error instanceof KubeApiError)) throw error
+    // The apiserver checks the budget before the UID precondition.
+    const isGone = isKubeReason(error, 'NotFound') || (await isPodGone(api, pod).catch(() => false))
+    return isGone ? undefined : error.message
+  }
+}
+
 /** Whether the pod has terminated. A new pod may have taken its name. */
 export async function isPodGone(api: DrainApi, pod: LeavingPod): Promise<boolean> {
   const found = await api.tryGet<Pod>(pathOf(pod))
@@ -50,7 +71,7 @@ const needsEviction = (pod: Pod): boolean =>
   !pod.metadata?.ownerReferences?.some(({ kind }) => kind === 'DaemonSet') &&
   !hasEnded(pod)
 
-const toLeavingPod = ({ metadata, spec }: Pod): LeavingPod => ({
+export const toLeavingPod = ({ metadata, spec }: Pod): LeavingPod => ({
   name: metadata?.name ?? '',
   namespace: metadata?.namespace ?? '',
   uid: metadata?.uid ?? '',

@@ -1,20 +1,27 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { asStep, asWait, type Progress } from '../../base/events.ts'
-import { mapLimit } from '../../base/pool.ts'
-import { afterBeginning, afterPassing, type Effect, isSuspect } from '../../core/baseline/baseline.ts'
+import {
+  afterBeginning,
+  afterPassing,
+  afterSparing,
+  type Baseline,
+  type Effect,
+} from '../../core/baseline/baseline.ts'
 import { type NodeFailure, type NodeResult, ownFailures } from '../../core/baseline/compare.ts'
 import { isWayBack } from '../../core/baseline/effects.ts'
+import { KubeApiError } from '../../kube/api/api.ts'
 import { uncordon } from '../../kube/drain/cordon.ts'
 import { shortTimeouts } from '../../kube/smoke-test/smoke-test.ts'
-import { deleteBaseline, writeBaseline } from '../../kube/workloads/stored-baseline.ts'
+import { deleteBaseline } from '../../kube/workloads/stored-baseline.ts'
 import { andList, truncated } from '../../spec/nearest.ts'
 import { pause } from '../operation.ts'
+import { openCanaries } from './canaries.ts'
 import type { GuardContext } from './context.ts'
-import { cordonUnlessLast } from './cordon.ts'
 import type { NodeTester, TestRequest } from './nodes.ts'
 import type { Recorded } from './record.ts'
-import { maxNamed, regressionError } from './regression.ts'
-import { describeLag, explain, type Lagging, openComparer } from './workloads.ts'
+import { maxNamed } from './regression.ts'
+import { openStopper } from './stop.ts'
+import { describeLag, type Lagging, openComparer } from './workloads.ts'
 
 const pollMs = 500
 const noWait = { deadline: 0, progress: (): void => {} }
@@ -25,10 +32,21 @@ export interface Comparison extends Pick<Recorded, 'baseline' | 'unfinished'> {
   begin(effect: Effect, pending: readonly string[]): Promise<void>
   /** @throws HoldfastError `regression`, `cluster-incomplete` */
   compare(next: Effect | 'end'): Promise<void>
+  beforeDrain(node: string, progress: Progress): Promise<void>
   admits(node: string): Promise<boolean>
   test(nodes: readonly string[]): Promise<ReadonlyMap<string, NodeResult>>
   abandon(): Promise<void>
   finish(): Promise<void>
+}
+
+interface RunningSteps {
+  effect: Effect
+  /** As it was before they began. */
+  former: Baseline
+  /** Parallel drains move their canaries in turn, or each would evict one of the same workload. */
+  canaries: Promise<void>
+  /** The nodes that are cordoned, and whose drains have not begun. */
+  waiting: Set<string>
 }
 
 export function openComparison(context: GuardContext, tester: NodeTester, recorded: Recorded): Comparison {
@@ -36,8 +54,12 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
   const { baseline, unfinished } = recorded
   // What an earlier run broke may look unchanged to this one.
   const comparer = openComparer(unfinished ? new Map() : recorded.observed)
+  const { store, hold, holdSuspects, stop } = openStopper(context, tester, baseline)
+  const moveCanaries = openCanaries(context, baseline)
   const untested = new Set(baseline.suspects)
-  let running: Effect | undefined
+  /** The steps that a regression may stop, unlike those of a repair or a way back. */
+  const stoppable = new WeakSet<Effect>()
+  let running: RunningSteps | undefined
   /** Whether a node test has passed since the network may last have changed. */
   let isTested = !unfinished
   let hasPassed = false
@@ -45,53 +67,10 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
   /** What `admits` has already waited for in vain. */
   let lasting: NodeFailure[] = []
 
-  const store = (): Promise<void> =>
-    withApi((api) => writeBaseline(api, baseline)).catch((error: unknown) =>
-      warnOnce(`The baseline was not stored, so a rerun would take a new one: ${messageOf(error)}`, 'store'),
-    )
-
   const hasNodeTests = (): boolean => Object.values(baseline.passed).some(({ length }) => length > 0)
 
   const pollOnce = (): Promise<Lagging[]> =>
     withApi((api) => comparer.poll(api, baseline, new Set(), false)).catch(() => [])
-
-  /** @returns the nodes that are cordoned now */
-  async function hold(names: readonly string[]): Promise<string[]> {
-    const held = names.length > 0 ? await withApi((api) => cordonUnlessLast(api, names)).catch(() => []) : []
-    baseline.suspects = [...new Set([...baseline.suspects, ...held])]
-    await store()
-    return held
-  }
-
-  /**
-   * A fault of the whole cluster must not cordon every node, so only the last ones to change count. A surge machine has
-   * passed a comparison while it was still empty, so after a drain, pods count on every changed node.
-   * @param ofPods the nodes on which applications fail
-   */
-  function holdSuspects(ofPods: readonly string[] = []): Promise<string[]> {
-    const hasNewPods = (node: string): boolean =>
-      !!baseline.lastStep?.takes.length && baseline.changed.includes(node) && ofPods.includes(node)
-    return hold(
-      [...tester.faulty(), ...ofPods].filter((node) => isSuspect(baseline, node) || hasNewPods(node)),
-    )
-  }
-
-  async function stop(isDone: boolean, failures: NodeFailure[], lagging: Lagging[]): Promise<never> {
-    for (const { key } of lagging) Object.assign(baseline.workloads[key] ?? {}, { hasRegressed: true })
-    const named = lagging.slice(0, maxNamed)
-    const workloads = await withApi((api) => mapLimit(named, 1, (one) => explain(api, one))).catch(() =>
-      named.map((one) => ({ key: one.key, text: describeLag(one), nodes: [] })),
-    )
-    throw regressionError({
-      cluster: context.cluster().name,
-      step: baseline.lastStep,
-      isDone,
-      failures,
-      workloads,
-      others: lagging.length - named.length,
-      cordoned: await holdSuspects(workloads.flatMap(({ nodes }) => nodes)),
-    })
-  }
 
   const dueTests = (): TestRequest => ({
     names: [...untested].filter((name) => !tester.proven.has(name)),
@@ -105,7 +84,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
     const failures = lasting.length > 0 ? lasting : await tester.until(baseline, dueTests(), wait)
     if (failures.length > 0) {
       const short = (await pollOnce()).filter(({ verdict }) => verdict.state === 'short')
-      return stop(isLast, failures, short)
+      return stop({ isDone: isLast, failures, lagging: short })
     }
     isTested = true
     untested.clear()
@@ -130,7 +109,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
       // If no pod started before the change either, as with a full etcd, the next step may be what brings the API back.
       if (first === undefined || (typeof found === 'string' && !isLast && !hasNodeTests())) return
       if (beganMs >= deadline) {
-        if (typeof found !== 'string') return stop(isLast, [], found)
+        if (typeof found !== 'string') return stop({ isDone: isLast, failures: [], lagging: found })
         throw new HoldfastError(
           'cluster-incomplete',
           `Cannot tell whether the applications still work: ${found}`,
@@ -155,7 +134,9 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
 
   async function compare(next: Effect | 'end'): Promise<void> {
     const isLast = next === 'end'
-    if ((!running && !unfinished) || (!isLast && (await mayRevert(next)))) return
+    if (!isLast && (await mayRevert(next))) return
+    if (!isLast) stoppable.add(next)
+    if (!running && !unfinished) return
     const testsNodes = isLast || next.takes.length > 0 || lasting.length > 0
     // Most steps break nothing, and need no line of output. If the API is down, the next step may bring it back.
     if (!testsNodes && (await pollOnce()).length === 0) return
@@ -171,12 +152,32 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
     Object.assign(baseline, afterPassing(baseline, [...tester.proven]))
   }
 
+  async function awaitCanaries(steps: RunningSteps, node: string, progress: Progress): Promise<void> {
+    const { effect, former, waiting } = steps
+    const lagging = await moveCanaries(node, [...new Set([node, ...effect.takes])], progress)
+    if (lagging.length === 0) return void waiting.delete(node)
+    // The application is known to work on these nodes, so its canary may have to return to one.
+    for (const name of waiting) await withApi((api) => uncordon(api, name)).catch(() => {})
+    Object.assign(baseline, afterSparing(baseline, former, effect, [...waiting]))
+    await stop({ isDone: false, failures: [], lagging, undrained: node })
+  }
+
   return {
     baseline,
     unfinished,
     compare,
+    async beforeDrain(node, progress) {
+      const steps = running
+      if (!steps || !stoppable.has(steps.effect)) return
+      steps.waiting.add(node)
+      const turn = steps.canaries.then(() => awaitCanaries(steps, node, progress))
+      // A drain tries again after an error of the API.
+      steps.canaries = turn.catch((error: unknown) => (error instanceof KubeApiError ? undefined : turn))
+      await steps.canaries.then(() => turn)
+    },
+
     async begin(effect, pending) {
-      running = effect
+      running = { effect, former: { ...baseline }, canaries: Promise.resolve(), waiting: new Set() }
       lasting = []
       isTested &&= effect.onlyAddsMachines
       tester.forget(effect)
@@ -188,7 +189,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
 
     async admits(node) {
       // A step that only uncordons may come before a repair, so it does not wait.
-      const isOwnStep = running?.takes.includes(node) === true
+      const isOwnStep = running?.effect.takes.includes(node) === true
       const deadline = performance.now() + (isOwnStep ? timeoutMs : 0)
       const test = (progress: Progress): Promise<NodeFailure[]> =>
         tester.until(

@@ -37,5 +37,5 @@ export function guardSteps(
     steps: steps.map(stepId),
     releases: steps.filter(isChartStep).map(({ namespace, release }) => `${namespace}/${release}`),
   })
-  return { guard, drain: { ...drain, admits: guard.admits } }
+  return { guard, drain: { ...drain, admits: guard.admits, beforeDrain: guard.beforeDrain } }
 }

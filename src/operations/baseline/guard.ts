@@ -1,5 +1,5 @@
 import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
-import { asStep } from '../../base/events.ts'
+import { asStep, type Progress } from '../../base/events.ts'
 import { retry } from '../../base/until.ts'
 import type { Effect } from '../../core/baseline/baseline.ts'
 import type { NodeResult } from '../../core/baseline/compare.ts'
@@ -18,6 +18,12 @@ export interface Guard {
    * @throws HoldfastError `regression`, `cluster-incomplete`
    */
   before(effect: Effect): Promise<void>
+  /**
+   * Call it once a node is cordoned, before its pods are evicted. It moves one replica of each workload that has no other
+   * elsewhere. If that does not come up, it uncordons the node.
+   * @throws HoldfastError `regression`
+   */
+  beforeDrain(node: string, progress: Progress): Promise<void>
   /** Tests a node before it is uncordoned. If it fails, it stays cordoned, and the next comparison says why. */
   admits(node: string): Promise<boolean>
   /** Tests these nodes and a peer once, for a caller that judges them itself. Nodes that are not Ready may be missing. */
@@ -94,6 +100,7 @@ export function openGuard(operation: Operation, change: Change): Guard {
       for (const step of effect.steps) pending.delete(step)
       await comparison?.begin(effect, [...pending])
     },
+    beforeDrain: async (node, progress) => comparison?.beforeDrain(node, progress),
     // A revert does not stop at a node that fails, so it would end up with all of them cordoned.
     admits: async (node) => change.isRepair || ((await (await resume())?.admits(node)) ?? true),
     test: async (names) =>

@@ -16,12 +16,14 @@ const symptoms: Record<NodeTest, string> = {
 export const describeFailure = ({ node, test, reason }: NodeFailure): string =>
   `Pods on ${node} ${symptoms[test]}: ${reason}`
 
-interface Regression {
+export interface Regression {
   cluster: string
   step: LastStep | undefined
   /** No step is left. */
   isDone: boolean
   failures: readonly NodeFailure[]
+  /** The node that was about to be drained, if the workloads' canaries have failed. */
+  undrained?: string
   workloads: readonly Explained[]
   /** How many more have regressed. */
   others: number
@@ -46,7 +48,7 @@ function wayBack(cluster: string, { action, takes }: LastStep): string {
 
 /** Names the step, what it broke and why, and what to do. Pure. */
 export function regressionError(found: Regression): HoldfastError {
-  const { cluster, step, isDone, failures, workloads, others, cordoned } = found
+  const { cluster, step, isDone, failures, workloads, others, cordoned, undrained } = found
   const after = step ? ` after the step "${step.title}"` : ''
   const lines = [
     `${isDone ? 'The change is complete, but' : 'The change has stopped, because'} something that worked before fails${after}:`,
@@ -57,6 +59,7 @@ export function regressionError(found: Regression): HoldfastError {
   const [first] = workloads
   const override = first && failures.length === 0 ? `--accept-outage ${first.key}` : '--reset-baseline'
   const remedy = [
+    undrained && `${undrained} was not drained, because the replica that moved first does not run elsewhere.`,
     cordoned.length > 0 && `${andList(cordoned)} ${cordoned.length === 1 ? 'stays' : 'stay'} cordoned.`,
     // Neither of these commands has anything left to resume.
     isDone && ['rotate', 'remove-host'].includes(step?.action ?? '')

@@ -35,6 +35,7 @@ export async function standInApi() {
     statusOf: (_pod): object | undefined => undefined,
     /** Why a step fails on a node. */
     errorOf: (_step: string, _node: string): string | undefined => undefined,
+    evict: (_name: string) => {},
     /** What keeps namespaces from going. */
     obstacle: undefined as object | undefined,
     events: [] as object[],
@@ -85,6 +86,7 @@ export async function standInApi() {
   }
 
   function answer(method: string, { pathname: path, searchParams }: URL, body) {
+    if (path.endsWith('/eviction')) return world.evict(body.metadata.name) ?? {}
     if (method === 'POST') return create(path, body, searchParams.has('dryRun'))
     if (method === 'DELETE') return remove(path)
     const node = world.nodes.find(({ metadata }) => path === `/api/v1/nodes/${metadata.name}`)
@@ -98,8 +100,10 @@ export async function standInApi() {
     if (path.endsWith('/events')) return { items: world.events }
     if (path.endsWith('/endpointslices')) return { items: [{ endpoints: [{ conditions: { ready: true } }] }] }
     const [label, value] = searchParams.get('labelSelector')?.split('=') ?? []
-    const isSelected = ({ metadata: { labels = {} } }) =>
-      !label || label.startsWith('!') || (value ? labels[label] === value : label in labels)
+    const [, onNode] = searchParams.get('fieldSelector')?.split('spec.nodeName=') ?? []
+    const isSelected = ({ metadata: { labels = {} }, spec }) =>
+      (!onNode || spec?.nodeName === onNode) &&
+      (!label || label.startsWith('!') || (value ? labels[label] === value : label in labels))
     return path.endsWith('s') ? { metadata: {}, items: below(path).filter(isSelected) } : objects.get(path)
   }
 

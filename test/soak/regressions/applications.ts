@@ -8,6 +8,8 @@ import { createNamespace, readyPods, untilReady } from '../../e2e/support/lived-
 
 /** The webhook's pods need this file on their node. */
 export const licence = '/etc/policy-licence'
+/** The till's pods need this one. Nothing spreads them, so a drain leaves them all on the next node. */
+export const driver = '/etc/till-driver'
 
 const runc = '$(PATH=$PATH:/opt/holdfast/bin command -v runc)'
 
@@ -46,11 +48,18 @@ export const faults = [
     repair: `touch ${licence}`,
     says: /policy\/Deployment\/policy has 1 of 2 replicas ready.*hostPath type check failed/,
   },
+  {
+    name: 'only one application',
+    cause: `rm -f ${driver}`,
+    repair: `touch ${driver}`,
+    says: /till\/Deployment\/till has 1 of 2 replicas ready.*hostPath type check failed/,
+  },
 ]
 
-const deployments = '/apis/apps/v1/namespaces/shop/deployments'
+const deploymentsOf = (namespace: string) => `/apis/apps/v1/namespaces/${namespace}/deployments`
+const deployments = deploymentsOf('shop')
 
-const podOf = (name: string, script: string, more = {}) => ({
+const podOf = (name: string, script: string, { volumes = [], ...more } = {}) => ({
   metadata: { labels: { app: name } },
   spec: {
     terminationGracePeriodSeconds: 0,
@@ -60,14 +69,16 @@ const podOf = (name: string, script: string, more = {}) => ({
         image: sandboxImage,
         imagePullPolicy: 'Never',
         command: ['/bin/busybox', 'sh', '-c', script],
+        volumeMounts: volumes.map(({ name }) => ({ name, mountPath: `/${name}` })),
       },
     ],
+    volumes,
     ...more,
   },
 })
 
 const deploy = (target: Target, name: string, replicas: number, script: string, more = {}) =>
-  ensure(target, deployments, {
+  ensure(target, name === 'till' ? deploymentsOf(name) : deployments, {
     metadata: { name },
     spec: { replicas, selector: { matchLabels: { app: name } }, template: podOf(name, script, more) },
   })
@@ -75,10 +86,13 @@ const deploy = (target: Target, name: string, replicas: number, script: string, 
 const idle = '/bin/busybox sleep 100000'
 
 export async function moveIn(target: Target): Promise<void> {
-  await createNamespace(target, 'shop')
+  for (const name of ['shop', 'till']) await createNamespace(target, name)
   const apart = [{ topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: { app: 'shop' } } }]
   await deploy(target, 'shop', 2, idle, {
     affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: apart } },
+  })
+  await deploy(target, 'till', 2, idle, {
+    volumes: [{ name: 'driver', hostPath: { path: driver, type: 'File' } }],
   })
   for (const name of ['single', 'scaled', 'released']) await deploy(target, name, 1, idle)
   await deploy(target, 'broken', 1, idle, { nodeSelector: { disk: 'none' } })
@@ -101,7 +115,7 @@ export async function moveIn(target: Target): Promise<void> {
     volumes: [...volumes, { name: 'licence', hostPath: { path: licence, type: 'File' } }],
   }))
   await registerWebhook(target, ['pods'])
-  await untilReady(target, 'shop', 2)
+  for (const name of ['shop', 'till']) await untilReady(target, name, 2)
 }
 
 /** Runs `look` every second during an action. */
@@ -114,10 +128,12 @@ async function during<T>(action: Promise<T>, look: (round: number) => Promise<un
   return ended
 }
 
-/** @returns the action's result, and the fewest ready replicas that the shop had meanwhile */
+/** @returns the action's result, and the fewest ready replicas that the shop or the till had meanwhile */
 export async function watchingShop<T>(target: Target, action: Promise<T>): Promise<T & { fewest: number }> {
   const counts: number[] = []
-  const result = await during(action, async () => counts.push((await readyPods(target, 'shop')).length))
+  const result = await during(action, async () => {
+    for (const name of ['shop', 'till']) counts.push((await readyPods(target, name)).length)
+  })
   return { ...result, fewest: Math.min(...counts) }
 }
 

@@ -4,7 +4,7 @@ import { type Target, targetIn } from '../../e2e/support/client.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
 import { readyPods } from '../../e2e/support/lived-in-workloads.ts'
 import { probeArchive } from '../../e2e/support/probe.ts'
-import { amidOtherChanges, cordoned, faults, licence, moveIn, watchingShop } from './applications.ts'
+import { amidOtherChanges, cordoned, driver, faults, licence, moveIn, watchingShop } from './applications.ts'
 
 /** One master and two workers. */
 const bed = hostBed('abc')
@@ -24,7 +24,7 @@ beforeAll(async () => {
   await run(['update', 'cluster', 'farm', '--yes'])
   await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
   await run(['load', 'image', await probeArchive(), '--name=farm'])
-  for (const one of bed.hosts) await sh(one, `touch ${licence}`)
+  for (const one of bed.hosts) await sh(one, `touch ${licence} ${driver}`)
   const server = `https://${host('a').address}:6443`
   target = { ...targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf')), server }
   await moveIn(target)
@@ -42,7 +42,7 @@ test.each(faults)('a patch that breaks $name stops at the first host, and can be
   expect(stopped.said).toMatch(fault.says)
   await sh(host('c'), '[ ! -e /root/patched ]')
   expect([undone.code, await cordoned(target)]).toEqual([0, []])
-  expect(await readyPods(target, 'shop')).toHaveLength(2)
+  for (const name of ['shop', 'till']) expect(await readyPods(target, name)).toHaveLength(2)
 })
 
 test('what others do meanwhile, and what was broken before, does not stop a harmless patch', async () => {

@@ -8,7 +8,7 @@ import { readyPods } from '../../e2e/support/lived-in-workloads.ts'
 import { machinesOf } from '../../e2e/support/machines.ts'
 import { base } from '../../e2e/support/place.ts'
 import { loadProbe } from '../../e2e/support/probe.ts'
-import { amidOtherChanges, cordoned, faults, licence, moveIn, watchingShop } from './applications.ts'
+import { amidOtherChanges, cordoned, driver, faults, licence, moveIn, watchingShop } from './applications.ts'
 
 const name = 'shop'
 const file = join(base, 'shop.yaml')
@@ -21,7 +21,7 @@ async function declare(spec: string[], script = 'true'): Promise<string> {
   documents[0].setIn(['spec', 'addons'], { storage: false, metricsServer: false })
   documents[0].setIn(
     ['spec', 'bootScripts'],
-    [{ name: 'site', script: `touch ${licence}; ${script}`, roles: ['node'] }],
+    [{ name: 'site', script: `touch ${licence} ${driver}; ${script}`, roles: ['node'] }],
   )
   writeFileSync(file, documents.join(''))
   return file
@@ -60,7 +60,7 @@ test.each(faults)(
     expect([stopped.fewest, kept.length, held.length].map(Boolean)).toEqual([true, true, true])
     expect(held.filter((id) => before.includes(id))).toEqual([])
     expect([reverted.code, await cordoned(target)]).toEqual([0, []])
-    expect(await readyPods(target, 'shop')).toHaveLength(2)
+    for (const name of ['shop', 'till']) expect(await readyPods(target, name)).toHaveLength(2)
   },
 )
 
