@@ -37,7 +37,7 @@ export interface Bench {
   /** Runs it under the bench's own home. */
   holdfast(args: readonly string[], options?: { timeoutMs?: number; mayFail?: boolean }): Promise<CommandRun>
   /** Runs another program with the same home and kubeconfig. */
-  program(command: readonly string[]): Promise<CommandRun>
+  program: Bench['holdfast']
   /** Like `holdfast`, for a command that runs until it is ended. */
   start(args: readonly string[]): ChildProcessByStdio<null, Readable, null>
   /** Starts the bench's cluster if necessary. Most measurements share it. */

@@ -46,10 +46,10 @@ export async function installOldRelease(
   commit: OldCommit,
   folder: string,
   sharedCache: string,
+  versions: readonly string[] = [oldReleases[commit]],
 ): Promise<OldRelease> {
   const cache = join(sharedCache, 'tests', `release-${commit}`)
   const node = join(folder, 'node_modules', '.bin', 'node')
-  const version = oldReleases[commit]
   await mkdir(folder, { recursive: true })
   // Under sudo, the clone belongs to another user.
   await execa('git', ['-c', `safe.directory=${project}`, 'archive', commit], {
@@ -58,12 +58,13 @@ export async function installOldRelease(
     maxBuffer: 2 ** 30,
   }).pipe('tar', ['-x', '-C', folder])
   await execa(join(folder, 'holdfast'), ['version'])
-  await execa(process.execPath, [
-    join(import.meta.dirname, 'seed-old-assets.ts'),
-    folder,
-    cache,
-    sharedCache,
-    version,
-  ])
+  for (const version of versions)
+    await execa(process.execPath, [
+      join(import.meta.dirname, 'seed-old-assets.ts'),
+      folder,
+      cache,
+      sharedCache,
+      version,
+    ])
   return { folder, cache, node }
 }

@@ -98,8 +98,10 @@ export function drainEffects(facts: ApplicationFacts, batches: readonly (readonl
       if (one.budgets.some(({ desired }) => desired > 0)) {
         const isTight = one.budgets.some(({ desired, ready }) => ready.length <= desired)
         if (isTight) blocking.set(one, { name })
-      } else if (own.length === one.ready.length) stopped.set(one, { name, obstacle: obstacleFor(own, 1) })
-      else if (gathersOnOneNode(one, snapshot, drained)) stopped.set(one, { name })
+      } else if (own.length === one.ready.length) {
+        const obstacle = obstacleFor(own, 1)
+        if (obstacle || !hasCanary(one)) stopped.set(one, { name, obstacle })
+      } else if (!hasCanary(one) && gathersOnOneNode(one, snapshot, drained)) stopped.set(one, { name })
     }
   }
   return {
@@ -108,6 +110,13 @@ export function drainEffects(facts: ApplicationFacts, batches: readonly (readonl
     barePods: evicted.filter(({ owner }) => owner.kind === 'Pod').map(nameOf),
     emptyDirs: evicted.filter(({ rules }) => rules.hasEmptyDir).map(nameOf),
   }
+}
+
+/** Whether one of its replicas moves before the others are evicted. Those that share a volume may be unable to. */
+function hasCanary({ kind, pods, ready }: Workload): boolean {
+  const claims = ready.flatMap((pod) => pod.claims)
+  const isWhole = ready.length >= Math.max(2, pods.length)
+  return ['Deployment', 'StatefulSet'].includes(kind) && isWhole && new Set(claims).size === claims.length
 }
 
 /** With two nodes, the first drain moves every pod to the node that is drained next. */
