@@ -21,7 +21,12 @@ const restoresSomething = ({ action, object }: Step): boolean =>
 const wasRestoredFromIt = ({ item, live }: Step): boolean =>
   !!live && live.metadata.annotations?.[restoredFrom] === item.object.metadata.uid
 
-function describe({ backups }: Deleted): string {
+/** Jobs and pods are also deleted in a healthy namespace, so a backup with only those is a poor first choice. */
+const hasOnlyRuns = ({ objects }: Deleted['backups'][number]): boolean =>
+  objects.every((name) => /^(jobs|pods)\//.test(name))
+
+function describe(deleted: Deleted): string {
+  const backups = deleted.backups.toSorted((one, other) => +hasOnlyRuns(one) - +hasOnlyRuns(other))
   const sentences = backups.slice(0, maxBackupsShown).map(({ backup, objects }) => {
     const more = objects.length > maxObjectsShown ? ` and ${objects.length - maxObjectsShown} more` : ''
     return `${backup.id}, ${whenTaken(backup.takenAt)}, has ${objects.slice(0, maxObjectsShown).join(', ')}${more}.`

@@ -9,6 +9,7 @@ import {
   groupOf,
   type Item,
   isDefaultAccount,
+  isOfPod,
   nameOf,
   pathOf,
   type Resource,
@@ -34,7 +35,7 @@ export interface Found {
    * Unset if the cluster will have it.
    * `restorable`: the snapshot has it, but the plan does not.
    * `missing`: it cannot be restored from this snapshot.
-   * `unknown`: the cluster could not be asked.
+   * `unknown`: the cluster could not be asked, or it may appear later.
    */
   state?: 'restorable' | 'missing' | 'unknown'
   reason?: string
@@ -57,19 +58,11 @@ export const keyOf = ({ object, namespace = '' }: Item): string => `${namespace}
 const neither = 'neither the cluster nor this backup has it'
 
 /** Returns a function that looks up each object once. */
-export function finder(
-  sources: Sources,
-  steps: readonly Step[],
-  parts: readonly Item[],
-): (target: Item) => Promise<Found> {
+export function finder(sources: Sources, steps: readonly Step[]): (target: Item) => Promise<Found> {
   const { past, live, facts } = sources
   const planned = new Map(steps.map((step) => [keyOf({ ...step.item, object: step.object }), step]))
   const restorable = new Map(ownItems(past).map(({ object }) => [nameOf(object), object]))
   const cache = new Map<string, Found>()
-  for (const part of parts) {
-    const namespace = part.namespace === facts.namespace ? undefined : part.namespace
-    cache.set(keyOf({ ...part, namespace }), { object: part.object })
-  }
 
   function inNamespace({ object }: Item): Found {
     const name = nameOf(object)
@@ -83,6 +76,9 @@ export function finder(
       return { state: 'unknown', reason: `it cannot be checked: ${whyUnreadable(live)}` }
     if (then) return { object: then, state: 'restorable' }
     if (isDefaultAccount(object)) return {}
+    // The Secrets Store CSI driver, for example, creates a Secret when a pod mounts its volume.
+    if (past.items.some((one) => nameOf(one.object) === name && isOfPod(one.object)))
+      return { state: 'unknown', reason: 'it belonged to a pod, so it has to be created with the new pods' }
     const reason = whyUnreadable(past)
       ? `the cluster does not have it, and the backup's cannot be read: ${whyUnreadable(past)}`
       : `${neither}. Create it, or restore it from an earlier backup with --object ${name} and no BACKUP`

@@ -61,7 +61,7 @@ function startsPods({ action, item: { object, resource }, live }: Step, { past, 
   if (spec?.['replicas'] === 0 || spec?.['suspend'] === true || typeOf(object) === 'podtemplate') return false
   // An operator may fill in its template. The workloads that it made from it have the real references.
   const isItsWorkload = (one: Item): boolean =>
-    controllerOf(one.object)?.uid === object.metadata.uid && holdsPod(one.object)
+    controllerOf(one.object)?.uid === object.metadata.uid && holdsPod(one.object) && !isHistory(one.object)
   return !resource.isCustom || !past.items.some(isItsWorkload)
 }
 
@@ -72,14 +72,14 @@ const lacksKey = (object: AnyObject, key: string): boolean =>
 
 /**
  * Reads from the cluster and the snapshot what the namespace's contents do not answer.
- * @param parts missing objects outside the plan, whose needs count too
+ * @param parts the application's objects outside the plan, whose needs count too
  */
 export async function readNeeds(
   sources: Sources,
   steps: readonly Step[],
   parts: readonly Item[] = [],
 ): Promise<Needs> {
-  const find = finder(sources, steps, parts)
+  const find = finder(sources, steps)
   const claims = steps.filter(({ object }) => isClaim(object))
   const unmet = new Map<string, Need>()
   const accounts = new Set<string>()
@@ -158,6 +158,8 @@ function withoutKey({ object, namespace }: Item, key: string, { past }: Sources)
     ? `it no longer has the key ${key}. Restore it with --object ${nameOf(object)} --overwrite`
     : `it has no key ${key}. Add the key, or use an earlier backup`
 }
+
+export const isFatal = ({ state, strength }: Need): boolean => state === 'missing' && strength === 'required'
 
 /** Such as `deployment.apps/web and 2 more need it`. */
 export function whoNeeds({ users }: Pick<Need, 'users'>): string {

@@ -176,6 +176,10 @@ const ofApiservers = [
   'default/endpointslice.discovery.k8s.io/kubernetes',
 ]
 
+/** Such as CiliumEndpoints, and the PVCs of ephemeral volumes. */
+export const isOfPod = ({ metadata }: AnyObject): boolean =>
+  metadata.ownerReferences?.some((owner) => typeOf(owner) === 'pod') === true
+
 /**
  * Whether Kubernetes creates it automatically.
  * @param all the objects of its namespace
@@ -190,9 +194,7 @@ export function isDerived(object: AnyObject, all: readonly AnyObject[]): boolean
     return all.some((one) => nameOf(one) === `service/${name}` && one.spec?.['selector'])
   if (type === 'endpointslice.discovery.k8s.io')
     return labels['endpointslice.kubernetes.io/managed-by']?.endsWith('controller.k8s.io') === true
-  // Such as CiliumEndpoints, and the PVCs of ephemeral volumes.
-  const isOfPod = object.metadata.ownerReferences?.some((owner) => typeOf(owner) === 'pod') === true
-  return isOfPod || nameOf(object) === 'configmap/kube-root-ca.crt'
+  return isOfPod(object) || nameOf(object) === 'configmap/kube-root-ca.crt'
 }
 
 export const without = <T>(

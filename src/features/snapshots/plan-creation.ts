@@ -80,11 +80,14 @@ function changesOf(past: AnyObject, facts: RestoreFacts): Changes {
       }
     case 'cronjob.batch':
       return isCopy(facts) && !spec['suspend'] ? { changes: suspended, warning: 'the copy is suspended' } : {}
-    case 'pod':
+    case 'pod': {
+      // Admission derives these from the PriorityClass, and rejects a pod that has other values.
+      const changes = unset(['priority', 'preemptionPolicy'])
       // Its previous node may be gone or cordoned, so reschedule the pod, unless it has hostPath data there.
       return (spec['volumes'] as object[] | undefined)?.some((volume) => 'hostPath' in volume)
-        ? {}
-        : { changes: { nodeName: undefined } }
+        ? { changes }
+        : { changes: { ...changes, nodeName: undefined } }
+    }
     case 'limitrange':
       return { changes: { limits: limitsOf(past).filter(({ type }) => type !== 'PersistentVolumeClaim') } }
     case 'service':

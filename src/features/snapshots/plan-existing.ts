@@ -59,7 +59,7 @@ export function planExisting(item: Item, wanted: AnyObject, live: AnyObject, fac
     }
   const isFixed =
     unchangeable.includes(type) || isToken(wanted) || (type === 'service' && staysInternal(wanted, facts))
-  if (facts.overwrites && step.fields.length > 0 && !isFixed) {
+  if (facts.overwrites && step.fields.length > 0 && !isFixed && !facts.needed.has(nameOf(live))) {
     const skip = planSkip(item, facts)
     if (skip) return { ...step, action: 'keep', ...skip }
     const owned = item.resource.isCustom && !facts.named.includes(nameOf(live)) && claimOwnedBy(live, facts)

@@ -133,17 +133,31 @@ export async function readFacts(
     for (const { item, state, users } of unmet)
       if (state === 'restorable' && item.resource.isNamespaced && !item.namespace)
         needed.set(nameOf(item.object), whoNeeds({ users }))
-    for (const account of accounts) {
-      // If the account exists, its binding may have been revoked. The user has to ask for that one.
-      const now = facts.live.get(`serviceaccount/${account}`)
-      if (now && !now.metadata.deletionTimestamp) continue
+    for (const account of accounts.filter((one) => lacksAccount(facts, one)))
       for (const { object } of ownItems(past))
-        if (grantsTo(object, options.namespace, account) && !isSettled(facts.live.get(nameOf(object))))
+        if (
+          grantsTo(object, options.namespace, account) &&
+          !isSettled(facts.live.get(nameOf(object))) &&
+          !mayBeRevoked(object, facts)
+        )
           needed.set(nameOf(object), whoNeeds({ users: new Set([`serviceaccount/${account}`]) }))
-    }
     if (needed.size === before) return facts
   }
 }
+
+function lacksAccount({ live }: RestoreFacts, name: string | undefined): boolean {
+  const account = live.get(`serviceaccount/${name}`)
+  return !account || !!account.metadata.deletionTimestamp
+}
+
+/** Whether a missing binding's namespace and one of its subjects may still exist. The user has to ask for that one. */
+const mayBeRevoked = ({ subjects = [] }: AnyObject, facts: RestoreFacts): boolean =>
+  !facts.isBeside &&
+  facts.live.has(`namespace/${facts.namespace}`) &&
+  subjects.some(
+    ({ kind, name, namespace = facts.namespace }) =>
+      kind !== 'ServiceAccount' || namespace !== facts.namespace || !lacksAccount(facts, name),
+  )
 
 async function readScope(
   sides: Sides,
@@ -156,13 +170,12 @@ async function readScope(
   const home = past.resources.filter(({ plural }) => plural === 'namespaces').slice(0, 1)
   const liveObjects = [...(live.namespace ? [live.namespace] : []), ...objectsOf(live)]
   const present = new Map(liveObjects.map((object) => [nameOf(object), object]))
-  const added = needed.size > 0 ? inScope(past, live, [...needed.keys()]) : []
-  const items = [
-    ...new Set([
-      ...inScope(past, live, named),
-      ...added.filter(({ object }) => !isSettled(present.get(nameOf(object)))),
-    ]),
-  ]
+  const specified = inScope(past, live, named)
+  const added = (needed.size > 0 ? inScope(past, live, [...needed.keys()]) : []).filter(
+    (item) => !specified.includes(item) && !isSettled(present.get(nameOf(item.object))),
+  )
+  const items = [...specified, ...added]
+  const withReason = (name: string) => [name, needed.get(name) ?? 'it belongs to a needed object'] as const
   return readStorage(sides, past, {
     namespace,
     past: [
@@ -173,7 +186,7 @@ async function readScope(
     live: present,
     chosenVolumes: options.volumes,
     named,
-    needed,
+    needed: new Map(added.map(({ object }) => withReason(nameOf(object)))),
     nowMs: Date.now(),
     isBeside: namespace !== options.namespace,
     isOtherCluster: isOther,

@@ -1,6 +1,6 @@
 import { isObject } from '../../base/shape.ts'
 import { valueAt } from '../../spec/value-at.ts'
-import { type AnyObject, groupOf, type Item, isClaim, isPolicy, typeOf } from './objects.ts'
+import { type AnyObject, groupOf, type Item, isClaim, isPolicy, isToken, typeOf } from './objects.ts'
 
 /** Finds the objects that an object refers to, by the fields that the Kubernetes API has for that. Pure. */
 
@@ -67,17 +67,19 @@ const namingFields: readonly [ending: string, target: string, strength: Strength
   ['backend.service.name', 'Service', 'expected'],
   ['defaultBackend.service.name', 'Service', 'expected'],
   ['clientConfig.service.name', 'Service', 'expected'],
+  ['spec.service.name', 'Service', 'expected'],
   ['spec.serviceName', 'Service', 'possible'],
 ]
 const byLastKey = Map.groupBy(namingFields, ([ending]) => ending.split('.').at(-1))
 
 /** The built-in fields that hold both a kind and a name. In a custom resource, any `…Ref` may. */
 const typedField =
-  /\.(roleRef|scaleTargetRef|dataSourceRef|(backend|defaultBackend)\.resource|spec\.parameters)$/
+  /\.(roleRef|scaleTargetRef|dataSource(Ref)?|(backend|defaultBackend)\.resource|spec\.parameters)$/
 /** These hold data, state or a schema. */
 const opaqueKeys = ['metadata', 'status', 'data', 'binaryData', 'openAPIV3Schema']
 /** A volume that exists no longer depends on what it was made from. */
-const provisioningKeys = ['storageClassName', 'dataSourceRef']
+const provisioningKeys = ['storageClassName', 'dataSource', 'dataSourceRef']
+const accountOfToken = 'kubernetes.io/service-account.name'
 /** This leaves out the placeholders of templates, such as `{{name}}` and `${pvc.name}`. */
 const nameForm = /^[^\s/%{}$*]+$/
 
@@ -132,8 +134,10 @@ export function referencesOf({ object, resource }: Item): Reference[] {
     const isTyped = resource.isCustom ? /Refs?$/.test(path) : typedField.test(path)
     if (isTyped && typeof kind === 'string') {
       const given = apiGroup ?? group ?? (typeof apiVersion === 'string' ? groupOf(apiVersion) : undefined)
-      if (counts(path.replace(/.*\./, '')))
-        add({ kind, group: typeof given === 'string' ? given : undefined }, fields['name'], 'expected')
+      const key = path.replace(/.*\./, '')
+      const strength = provisioningKeys.includes(key) ? 'required' : 'expected'
+      if (counts(key))
+        add({ kind, group: typeof given === 'string' ? given : undefined }, fields['name'], strength)
       continue
     }
     for (const key of Object.keys(fields).filter(counts)) {
@@ -145,6 +149,9 @@ export function referencesOf({ object, resource }: Item): Reference[] {
     }
     if (isPodSpec(fields) && !fields['serviceAccountName'])
       add(targetOf('ServiceAccount'), fields['serviceAccount'] ?? 'default', 'required', {})
+    // Kubernetes deletes a token whose account does not exist.
+    if (path === '' && isToken(object))
+      add(targetOf('ServiceAccount'), object.metadata.annotations?.[accountOfToken], 'required')
   }
   return found
 }

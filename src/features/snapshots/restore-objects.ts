@@ -7,12 +7,13 @@ import { isKubeReason, isRefusal } from '../../kube/api/api.ts'
 import { ignoreKubeReason } from '../../kube/api/api-transport.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { applyRestore } from './apply.ts'
+import { withOneDefault } from './default-class.ts'
 import { diffNamespace, type FieldChange, type NamespaceDiff, ownItems } from './diff.ts'
 import { checkEarlierBackups } from './earlier-backups.ts'
 import type { Sources } from './find-need.ts'
-import { type Need, readNeeds, whoNeeds } from './needs.ts'
+import { isFatal, type Need, readNeeds, whoNeeds } from './needs.ts'
 import { type AnyObject, isClaim, nameOf, restoredFrom, typeOf } from './objects.ts'
-import { readMissingParts, withParts } from './outside.ts'
+import { readParts, withParts } from './outside.ts'
 import { planObjectRestore } from './plan.ts'
 import {
   afterDeletions,
@@ -26,7 +27,7 @@ import {
 import { type Contents, maxConcurrentRequests } from './read-namespace.ts'
 import { hasReadiness } from './readiness.ts'
 import { NotInSnapshotError, notInSnapshot } from './scope.ts'
-import type { Outcome, Readiness, RestoreFacts, Step } from './step.ts'
+import { type Outcome, type Readiness, type RestoreFacts, type Step, warned } from './step.ts'
 import { unclaimedWarnings } from './storage.ts'
 import { collectionIn, pathIn, type Target } from './target.ts'
 import { reserveVolumes, volumesMissing } from './volumes.ts'
@@ -101,7 +102,9 @@ export async function restoreObjects(
     { report, stop },
     {
       findDeleted: sides.past.findDeleted,
-      known: [...ownItems(past), ...ownItems(live, false)],
+      known: [...past.items, ...live.items]
+        .filter(({ object }) => !object.metadata.deletionTimestamp)
+        .concat(ownItems(past)),
       steps,
       lacksNeeds: unmet.some(isFatal),
     },
@@ -139,17 +142,16 @@ async function planWithNeeds(
   })
   const accounts = facts.named.length > 0 ? (await readNeeds(sources, own)).accounts : undefined
   const application = { namespace: options.namespace, accounts }
-  const parts = await readMissingParts(sides, past.resources, application, facts, (message) =>
+  const parts = await readParts(sides, past.resources, application, facts, (message) =>
     warn(report, printable(message)),
   )
-  const { unmet } = await readNeeds(sources, own, parts)
+  const { unmet } = await readNeeds(sources, own, [...parts.missing, ...parts.present])
+  const all = withParts(own, { parts, unmet }, facts, options.clusterObjects)
   return {
-    planned: withParts(own, { parts, unmet }, facts, options.clusterObjects),
+    planned: await mapLimit(all, maxConcurrentRequests, (step) => withOneDefault(sides.live, step)),
     unmet: unmet.filter(({ state }) => state !== 'restorable'),
   }
 }
-
-const isFatal = ({ state, strength }: Need): boolean => state === 'missing' && strength === 'required'
 
 /** A need is reported with its own step if it has one, and otherwise as a skipped object. */
 function withUnmet(outcomes: ReadonlyMap<Step, Outcome>, unmet: readonly Need[]): RestoredObject[] {
@@ -269,11 +271,6 @@ const createsWhatIsMissing = ({ action, object: { kind, metadata } }: Step, mess
 
 const usageOf = (claim: AnyObject | undefined): string =>
   JSON.stringify([claim?.spec?.['storageClassName'], claim?.spec?.['resources']])
-
-const warned = (step: Step, warning: string): Step => ({
-  ...step,
-  warning: step.warning ? `${warning}; ${step.warning}` : warning,
-})
 
 /** Validation and admission come before the check for an existing name. */
 const tryCreate = (target: Target, step: Step): Promise<unknown> =>

@@ -8,7 +8,7 @@ export interface RestoreFacts {
   past: readonly Item[]
   /** The objects that the user specified, by `nameOf`. */
   named: readonly string[]
-  /** The missing objects that are in scope because the specified ones need them, by `nameOf`, with the reason. */
+  /** What is only in scope because the specified objects need it, by `nameOf`, with the reason. Never overwritten. */
   needed: ReadonlyMap<string, string>
   /** By `nameOf`. */
   live: ReadonlyMap<string, AnyObject>
@@ -51,6 +51,11 @@ export interface Step {
   /** Why it cannot be restored now. */
   obstacle?: string
 }
+
+export const warned = (step: Step, warning: string): Step => ({
+  ...step,
+  warning: step.warning ? `${warning}; ${step.warning}` : warning,
+})
 
 /** Counts a workload's pods. A PVC counts as one, which is ready when it is bound. */
 export interface Readiness {

@@ -164,7 +164,8 @@ function withInterimCondition({ conditions = [], ...status }: NonNullable<AnyObj
  * @returns the missing owners
  */
 export async function finish(target: Target, step: Step, outcome: Outcome): Promise<string[]> {
-  const { api, namespace, resources } = target
+  const { api, resources } = target
+  const namespace = step.item.namespace ?? target.namespace
   const former = step.item.object.metadata.ownerReferences ?? []
   // Its controller may have deleted it by now.
   const { metadata } = (await api.tryGet<AnyObject>(pathIn(target, step))) ?? {}

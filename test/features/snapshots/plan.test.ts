@@ -22,6 +22,7 @@ function plan(past, { live = [], ...facts } = {}) {
     past: items,
     live: present,
     named: [],
+    needed: new Map(),
     volumes: new Map(),
     chosenVolumes: [],
     releasedBefore: [],
