@@ -305,6 +305,37 @@ test('what was broken before, or accepts an outage, stops nothing', async () => 
   expect(done).toEqual({ patched: ['a', 'b'], error: undefined })
 })
 
+test('a pod that has just started, and crashes by itself, stops nothing', async () => {
+  const { world, deploy, reboot } = await shop()
+  deploy({ name: 'new', ready: ['c'] })
+  const pod = world.objects.get('/api/v1/namespaces/shop/pods/new-0')
+  const [container] = pod.status.containerStatuses
+  const ownerReferences = [{ apiVersion: 'apps/v1', kind: 'Deployment', name: 'new', controller: true }]
+  Object.assign(pod.metadata, {
+    namespace: 'shop',
+    ownerReferences,
+    labels: { app: 'new', 'pod-template-hash': 'x' },
+  })
+  pod.spec.restartPolicy = 'Always'
+  container.state.running.startedAt = new Date(Date.now() - 7_000).toISOString()
+  world.objects.set('/api/v1/pods/new-0', pod)
+  let lists = 0
+  // It crashes once the first survey has seen it.
+  world.refuse = (request) => {
+    if (request !== 'GET /api/v1/pods' || ++lists !== 3) return undefined
+    deploy({ name: 'new', ready: ['c'] })
+    const lastState = { terminated: { exitCode: 1, finishedAt: new Date().toISOString() } }
+    Object.assign(container, {
+      restartCount: 1,
+      lastState,
+      state: { running: { startedAt: new Date().toISOString() } },
+    })
+    world.objects.set('/api/v1/namespaces/shop/pods/new-0', pod)
+  }
+
+  expect(await reboot(['a', 'b'])).toEqual({ patched: ['a', 'b'], error: undefined })
+})
+
 test("someone else's failed deployment or deletion is named, and stops nothing", async () => {
   const { world, deploy, reboot, warnings } = await shop()
   deploy({ name: 'old' })

@@ -63,7 +63,9 @@ export function resumedBaseline(stored: Baseline, now: Pick<Baseline, 'workloads
   const workloads = Object.entries(now.workloads).map(([key, present]): [string, RecordedWorkload] => {
     const former = stored.workloads[key]
     const higher = former && former.ready >= present.ready ? former : present
-    return [key, { ...higher, isOwn: former?.isOwn || present.isOwn }]
+    // A drain may have replaced the pods that had crashed.
+    const crashing = higher.crashing ?? former?.crashing
+    return [key, { ...higher, crashing, isOwn: former?.isOwn || present.isOwn }]
   })
   return { ...stored, workloads: Object.fromEntries([...owners, ...workloads]) }
 }

@@ -1,5 +1,6 @@
 import { nodeLeasesPath } from '../../base/constants.ts'
 import type { RecordedWorkload } from '../../core/baseline/baseline.ts'
+import { steadyAfterMs } from '../../core/baseline/compare.ts'
 import type { KubeApi } from '../api/api.ts'
 import { collect } from '../api/collect.ts'
 import { isReady, type Lease, type Namespace, type Node, type Pod } from '../api/objects.ts'
@@ -14,6 +15,7 @@ import {
   isActive,
   type ObservedWorkload,
   readWorkloads,
+  statusOf,
 } from './read.ts'
 
 /** Twice the kubelet's longest back-off. */
@@ -30,6 +32,8 @@ export interface Survey {
   nodes: Record<string, boolean>
   /** Workloads that `readWorkloads` does not see, because their pods have the labels of a built-in controller. */
   unseen: string[]
+  /** How long until the youngest pod has run long enough to be trusted. */
+  settlesInMs: number
 }
 
 /** Nodes whose kubelet has stopped reporting. The times come from the apiserver's clock. */
@@ -55,9 +59,11 @@ export async function surveyWorkloads(
   api: Pick<KubeApi, 'each'>,
   { broken, releases }: { broken: readonly string[]; releases: readonly string[] },
 ): Promise<Survey> {
-  const sinceMs = Date.now() - recentCrashMs
+  const beganMs = Date.now()
+  const sinceMs = beganMs - recentCrashMs
   const down = new Set([...broken, ...(await readSilentNodes(api))])
   const owned = new Set<string>()
+  let steadyAtMs = 0
   const [observed, exempt, nodes, pods] = await Promise.all([
     readWorkloads(api),
     collect(api, '/api/v1/namespaces', (one: Namespace) => (acceptsOutage(one) ? [one.metadata?.name] : [])),
@@ -70,6 +76,8 @@ export async function surveyWorkloads(
         owned.add(workloadKey(pod.metadata?.namespace ?? '', controller))
       const isLost = isReady(pod) && down.has(pod.spec?.nodeName ?? '')
       const hasCrashed = containersOf(pod).some((one) => (crashedAtMs(one) ?? 0) > sinceMs)
+      if (controller && isReady(pod) && !hasCrashed)
+        steadyAtMs = Math.max(steadyAtMs, statusOf(pod).steadyAtMs)
       if (!isActive(pod) || !(isLost || hasCrashed)) return []
       const { namespace, owner } = replicaOf(pod, new Map())
       return [{ key: workloadKey(namespace, owner), isLost, hasCrashed }]
@@ -102,5 +110,7 @@ export async function surveyWorkloads(
     workloads: Object.fromEntries(workloads),
     nodes: Object.fromEntries(nodes),
     unseen: [...owned].filter((key) => !observed.has(key)),
+    // A node's clock may be ahead.
+    settlesInMs: Math.min(steadyAtMs - beganMs, steadyAfterMs.start),
   }
 }

@@ -55,10 +55,11 @@ export function openGuard(operation: Operation, change: Change): Guard {
   let isAnnounced = false
   const repairs = (effect: Effect): boolean => change.isRepair || isRepair(effect, broken)
 
+  /** @param timeoutMs 0 waits neither for the API nor for young pods */
   async function open(timeoutMs: number): Promise<Comparison | undefined> {
     if (comparison) return comparison
     try {
-      const record = () => withApi((api) => recordBaseline(context, api))
+      const record = () => withApi((api) => recordBaseline(context, api, timeoutMs > 0))
       const recorded = await retry(record, { timeoutMs, everyMs: 1_000 }, isFinal)
       if (!isAnnounced) await announce(context, recorded)
       isAnnounced = true

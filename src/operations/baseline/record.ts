@@ -5,7 +5,7 @@ import { readBaseline } from '../../kube/workloads/stored-baseline.ts'
 import { type Survey, surveyWorkloads } from '../../kube/workloads/survey.ts'
 import { andList, truncated } from '../../spec/nearest.ts'
 import { recordEvent } from '../events/record.ts'
-import { acceptsOutageOf } from '../operation.ts'
+import { acceptsOutageOf, pause } from '../operation.ts'
 import type { GuardContext } from './context.ts'
 import { maxNamed } from './regression.ts'
 
@@ -16,11 +16,22 @@ export interface Recorded extends Pick<Survey, 'observed' | 'unseen'> {
 }
 
 /** Takes a baseline of the workloads, or continues that of an unfinished change. It stores nothing. */
-export async function recordBaseline(context: GuardContext, api: KubeApi): Promise<Recorded> {
+export async function recordBaseline(
+  context: GuardContext,
+  api: KubeApi,
+  mayWait = false,
+): Promise<Recorded> {
   const { operation } = context
+  async function survey(): Promise<Survey> {
+    const first = await surveyWorkloads(api, context)
+    if (!mayWait || first.settlesInMs <= 0) return first
+    // A pod that has only just started may be about to crash, which would not be the change's fault.
+    await pause(operation, first.settlesInMs)
+    return surveyWorkloads(api, context)
+  }
   const [unfinished, { observed, workloads, nodes, unseen }] = await Promise.all([
     operation.comparison?.resetsBaseline ? undefined : readBaseline(api),
-    surveyWorkloads(api, context),
+    survey(),
   ])
   const baseline: Baseline = unfinished
     ? resumedBaseline(structuredClone(unfinished), { workloads })
