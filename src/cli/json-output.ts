@@ -508,7 +508,7 @@ type Backup = {
   uuid: string // differs between clusters that had the same name, also after `restore`
   etcd: Etcd
   takenAt: string
-  manual: boolean // kept until you delete it
+  manual: boolean // `backups.retention` does not apply
   seat: string
   generation: number
   term: number

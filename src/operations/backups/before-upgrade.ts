@@ -10,6 +10,7 @@ import type { Cluster, Operation } from '../operation.ts'
 import { takeBackups } from './backups.ts'
 import { withPlainSnapshot } from './secrets.ts'
 import { backupsOf } from './store.ts'
+import { pruneUpgradeBackups, recordUpgradeBackup } from './upgrade-backups.ts'
 import { verifySnapshot } from './verify.ts'
 
 type Planned = Pick<Plan, 'declared' | 'steps' | 'settings'>
@@ -57,6 +58,9 @@ export async function backUpBeforeUpgrade(
   const [cluster, wanted] = [plan.declared, wantedBy(plan)]
   try {
     for (const backup of await takeBackups(operation, cluster, ['main'])) {
+      await recordUpgradeBackup(operation, backup, from).catch((error: unknown) =>
+        warn(operation.report, `Backup ${backup.id} is kept until you delete it. ${messageOf(error)}`),
+      )
       await asStep(operation.report, 'verify', `Verify backup ${backup.id}`, () =>
         readBack(operation, cluster, backup),
       )
@@ -79,6 +83,9 @@ export async function backUpBeforeUpgrade(
       },
     )
   }
+  await pruneUpgradeBackups(operation, cluster).catch((error: unknown) =>
+    warn(operation.report, `The backups of earlier upgrades were not removed. ${messageOf(error)}`),
+  )
 }
 
 /** Reads the backup as `etcd restore` would. */

@@ -88,10 +88,15 @@ async function unneededBy(
     ).some((one) => one.uuid === uuid && one.id === id)
 }
 
-async function refuseInUse({ store }: Operation, { cluster, id }: Backup): Promise<void> {
+/** The IDs of the backups that an unfinished restore needs. */
+export async function backupsInUse({ store }: Operation, cluster: string): Promise<string[]> {
   const restoring = await readRecord(store, keys.restoring(cluster), restoringFormat)
   const undo = await readRecord(store, keys.undo(cluster), undoFormat)
-  if ([restoring?.backup, undo?.backup, undo?.before].includes(id))
+  return [restoring?.backup, undo?.backup, undo?.before].flatMap((id) => id ?? [])
+}
+
+async function refuseInUse(operation: Operation, { cluster, id }: Backup): Promise<void> {
+  if ((await backupsInUse(operation, cluster)).includes(id))
     throw new InvalidInputError(
       `An unfinished restore of ${cluster} needs ${id}`,
       [],

@@ -33,7 +33,7 @@ export interface Backup {
   kubernetesVersion: string
   /** The names of the encryption keys that its Secrets may need. Older backups do not record them. */
   secretsKeys?: string[]
-  /** Taken on request, so it is never removed automatically. */
+  /** Taken by a command, so the retention does not apply. */
   manual: boolean
   /** The retention that the cluster declared. The newest backup's applies too, if it keeps this one longer. */
   retention?: Retention

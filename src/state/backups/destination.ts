@@ -81,7 +81,7 @@ export function openDestination(destination: Destination, aws: UsualAws, scratch
 }
 
 /** A destination may deny deletion on purpose, and expire backups with a lifecycle rule instead. */
-const isAllowed = (deletion: Promise<void>): Promise<boolean> =>
+export const isAllowed = (deletion: Promise<void>): Promise<boolean> =>
   deletion.then(
     () => true,
     (error: unknown) => (error instanceof DeletionDeniedError ? false : Promise.reject(error)),

@@ -72,6 +72,8 @@ export const keys = {
   undo: (cluster: string) => `${cluster}/undo.json`,
   /** Exists from the start of a restore or recovery until the cluster is reconciled with the restored data. */
   rebuilt: (cluster: string) => `${cluster}/rebuilt.json`,
+  /** Which backups were taken before upgrades. */
+  upgradeBackups: (cluster: string) => `${cluster}/upgrade-backups.json`,
   /** The state of existing hosts before the last `convert`. */
   conversion: (cluster: string) => `${cluster}/conversion.json`,
   /** The last revision of the spec that this workstation saw on existing hosts. */
