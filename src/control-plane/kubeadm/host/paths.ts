@@ -142,6 +142,7 @@ export const controlPlaneUpgradeFolder = 'holdfast-upgrade-control-plane'
 export const kubeletHold = 'holdfast-kubelet-hold'
 /** Copies of the kubelets that a node can return to, as `kubelet-VERSION`. */
 export const keptKubeletsFolder = `${stateFolder}/kubelets`
+export const keptRuntimeFolder = `${keptKubeletsFolder}/runtime`
 
 /** Ends the name of a file that Holdfast replaced. systemd, sysctl and the shell ignore files with this ending. */
 export const replacedSuffix = '.before-holdfast'

@@ -5,7 +5,7 @@ import { jsonFormat } from '../../../base/format.ts'
 import { listOf, object, optional, string } from '../../../base/shape.ts'
 import type { KubeletUpgrade } from '../../../core/plan/revert-kubelet.ts'
 import { compareVersions } from '../../../spec/kubernetes-version.ts'
-import { keptKubeletsFolder as folder } from '../host/paths.ts'
+import { keptKubeletsFolder as folder, keptRuntimeFolder } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 import { kubeletFiles } from '../observe/installation.ts'
 
@@ -66,7 +66,7 @@ async function versionOf(host: Host, path: string): Promise<string> {
 }
 
 /** Atomic, and works while the destination is running. @param check gets the copy before it takes effect */
-async function copy(
+export async function copyBinary(
   host: Host,
   from: string,
   to: string,
@@ -90,8 +90,9 @@ export async function keepKubelet(host: Host, to: string): Promise<void> {
   const [from, kept] = [await versionOf(host, source), await readKeptKubelet(host)]
   if (compareVersions(from, to) >= 0 || (kept?.from === from && kept.to === to)) return
   await host.run(['mkdir', '-p', folder])
+  await host.run(['rm', '-rf', keptRuntimeFolder])
   await host.run(['find', folder, '-type', 'f', '!', '-name', nameOf(to), '-delete'])
-  await copy(host, source, `${folder}/${nameOf(from)}`)
+  await copyBinary(host, source, `${folder}/${nameOf(from)}`)
   await host.writeFile(recordFile, recordFormat.write({ from, to, before: await readConfig(host) }))
 }
 
@@ -108,15 +109,15 @@ export async function installKeptKubelet(host: Host, version: string): Promise<v
   const present = await versionOf(host, path).catch(() => undefined)
   if (present === version) return
   // dnf would not install it a second time. A full disk must not stop a revert.
-  if (present) await succeeds(copy(host, path, `${folder}/${nameOf(present)}`))
-  await copy(host, `${folder}/${nameOf(version)}`, path, (draft) => versionOf(host, draft))
+  if (present) await succeeds(copyBinary(host, path, `${folder}/${nameOf(present)}`))
+  await copyBinary(host, `${folder}/${nameOf(version)}`, path, (draft) => versionOf(host, draft))
   // Only hosts with SELinux have it.
   await succeeds(host.run(['restorecon', path]))
 }
 
 /**
- * The files depend on each other, because kubeadm moves flags into the configuration. So none is restored if one was
- * edited after the upgrade.
+ * The files depend on each other, because kubeadm moves flags into the configuration. So if either was edited after
+ * the upgrade, both stay as they are.
  * @returns whether they were restored
  */
 export async function restoreKubeletConfig(host: Host, { before, after }: KeptKubelet): Promise<boolean> {

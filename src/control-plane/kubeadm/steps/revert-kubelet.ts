@@ -10,11 +10,12 @@ import {
   restoreKubeletConfig,
   setCheckpointsAside,
 } from './kept-kubelet.ts'
+import { restoreRuntime } from './kept-runtime.ts'
 import { untilBack, untilSteady } from './kubelet-return.ts'
 import { type ConnectedNode, nodesNamed, type StepContext } from './step-context.ts'
 import { restorePackageHolds } from './upgrade-binaries.ts'
 
-/** Puts back the kubelet that each node ran before its last upgrade, and holds it. */
+/** Puts back the kubelet and the runtime that each node ran before its last upgrade, and holds them. */
 export async function revertKubelets(context: StepContext, names: readonly string[]): Promise<void> {
   for (const next of nodesNamed(context, await context.observe(), names)) await revertKubelet(context, next)
 }
@@ -31,6 +32,7 @@ async function revertKubelet(context: StepContext, one: ConnectedNode): Promise<
   await installKeptKubelet(host, from)
   if (!(await restoreKubeletConfig(host, kept)))
     context.warn(`The kubelet on ${node.name} keeps its configuration, which has changed since the upgrade`)
+  await restoreRuntime(context, host)
   context.progress('restarting kubelet')
   await host.run(['systemctl', 'daemon-reload'])
   if (minorOf(from) !== minorOf(to)) {

@@ -2,6 +2,7 @@ import { readdir } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { imageReferences } from '../../../assets/images.ts'
 import { componentVersions } from '../../../assets/versions.ts'
+import { messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
 import { importImageCommand } from '../../../clouds/machine-archive.ts'
@@ -9,6 +10,7 @@ import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { heldPackages, holdPackages, installPackages, type WantedPackages } from '../host/packages.ts'
 import { ownFolder, upgradeFolder } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
+import { keepRuntime, runtimeBinaries } from './kept-runtime.ts'
 import type { StepContext } from './step-context.ts'
 
 const importTimeoutMs = 15 * 60_000
@@ -39,9 +41,7 @@ export async function upgradePackages(
 export async function upgradeRuntime(context: StepContext, host: Host, version: string): Promise<void> {
   const { binDir, cniDir } = await context.assets(host, version)
   const files = [
-    ...['containerd-shim-runc-v2', 'runc', 'ctr', 'containerd'].map(
-      (name) => [join(binDir, name), join(ownFolder, name)] as const,
-    ),
+    ...runtimeBinaries.map((name) => [join(binDir, name), join(ownFolder, name)] as const),
     ...(await readdir(cniDir)).map((name) => [join(cniDir, name), join('/opt/cni/bin', name)] as const),
   ]
   const { stdout } = await host.run([
@@ -51,8 +51,13 @@ export async function upgradeRuntime(context: StepContext, host: Host, version: 
     'sh',
     ...files.map(([, path]) => path),
   ])
-  for (const [source, path] of files) {
-    if (stdout.includes(await sha256OfFile(source))) continue
+  const changed: typeof files = []
+  for (const file of files) if (!stdout.includes(await sha256OfFile(file[0]))) changed.push(file)
+  if (changed.length > 0 && !context.goesBack)
+    await keepRuntime(host).catch((error: unknown) =>
+      context.warn(`The upgrade of the runtime on ${host.name} may not be revertible: ${messageOf(error)}`),
+    )
+  for (const [source, path] of changed) {
     context.progress(`copying ${basename(path)}`)
     await host.upload(source, path, { mode: 0o755 })
   }
