@@ -61,6 +61,8 @@ export interface HostNode {
   stopped?: readonly string[]
   /** The Kubernetes versions of kubelet and the control plane. */
   versions?: readonly string[]
+  /** A patch downgrade has skipped its kubelet. */
+  missedDowngrade?: true
   /** Has the control plane label. On a worker, the label alone does not count. */
   isMarked: boolean
   /** Has the control plane taint. Small clusters often remove it. */

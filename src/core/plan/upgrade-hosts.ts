@@ -1,4 +1,4 @@
-import type { Problem } from '../../base/errors.ts'
+import { type Problem, warning } from '../../base/errors.ts'
 import { versionNumbers } from '../../spec/kubernetes-version.ts'
 import { type ConvertStep, stoppedProblems, unhealthyMemberProblems } from './convert.ts'
 import { type HostNode, type HostsCluster, isMaster } from './host-node.ts'
@@ -40,6 +40,29 @@ export function hasLaterPatch({ nodes, version }: Versioned, wanted: string): bo
   )
 }
 
+/** Whether this node's kubelet follows an earlier downgrade. Any other kubelet may be ahead of `wanted`. Pure. */
+export const followsDowngrade = (
+  { missedDowngrade, versions: [kubelet = ''] = [] }: HostNode,
+  wanted: string,
+): boolean =>
+  !!missedDowngrade && minorOf(kubelet) === minorOf(wanted) && compareVersions(kubelet, wanted) >= 0
+
+/** The unreachable workers whose kubelets a downgrade leaves newer than the apiservers. Pure. */
+export const missedDowngradeProblems = (
+  nodes: readonly HostNode[],
+  wanted: string,
+  isDowngrade: boolean,
+): Problem[] =>
+  nodes.flatMap(({ name, unreachable, missedDowngrade, versions: [kubelet = ''] = [] }) =>
+    unreachable && (isDowngrade || missedDowngrade) && isLaterPatch(kubelet, wanted)
+      ? warning(
+          `nodes.${name}`,
+          `${name} cannot be reached, so its kubelet ${kubelet} stays newer than Kubernetes ${wanted}`,
+          'Once it is back, `holdfast update cluster --yes` downgrades it.',
+        )
+      : [],
+  )
+
 /** Outside a downgrade, a component may be ahead of `wanted`. */
 export const needsVersion = (present: string, wanted: string, isDowngrade = false): boolean =>
   isDowngrade ? compareVersions(present, wanted) !== 0 : compareVersions(present, wanted) < 0
@@ -77,7 +100,8 @@ export function planUpgrade(
   const sparesFirst = workers.toSorted((one, other) => Number(!one.isInPool) - Number(!other.isInPool))
   const kubelets = [...masters, ...sparesFirst].flatMap((node): ConvertStep[] => {
     const { name, versions: [kubelet = version] = [] } = node
-    const from = isDue(kubelet) ? kubelet : needsVersion(version, wanted) ? version : undefined
+    const isOff = needsVersion(kubelet, wanted, isDowngrade || followsDowngrade(node, wanted))
+    const from = isOff ? kubelet : needsVersion(version, wanted) ? version : undefined
     if (held.includes(name) || (from === undefined && !unfinished.includes(name))) return []
     const where = isMaster(node) ? `kubelet on master ${name}` : `node ${name}`
     return [{ action: 'upgrade-node', where, ...stepOn(node, from) }]

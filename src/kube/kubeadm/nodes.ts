@@ -65,6 +65,17 @@ export const markNode = (
     (error) => isKubeReason(error, 'NotFound', 'Forbidden'),
   )
 
+const missedDowngradeMark = 'holdfast.dev/missed-downgrade'
+
+export const hasMissedDowngrade = ({ metadata }: Node): boolean =>
+  !!metadata?.annotations?.[missedDowngradeMark]
+
+/** The mark is on the Node, because its host is unreachable. */
+export const markMissedDowngrade = (api: KubeApi, name: string, isMissed: boolean): Promise<unknown> =>
+  api.patch(nodePath(name), {
+    metadata: { annotations: { [missedDowngradeMark]: isMissed ? 'true' : null } },
+  })
+
 /** Sets or removes the master label. The taint is kept, because a spare also holds the cluster's keys. */
 export const relabelNode = (api: KubeApi, name: string, isMaster: boolean): Promise<unknown> =>
   api.patch(nodePath(name), { metadata: { labels: { [masterLabel]: isMaster ? '' : null } } })

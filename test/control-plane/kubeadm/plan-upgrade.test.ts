@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { HostCommandError } from '../../../src/base/exec/host.ts'
 import { upgradeArguments } from '../../../src/control-plane/kubeadm/host/upgrade-command.ts'
 import { keepingPatch } from '../../../src/control-plane/kubeadm/manifests/kubelet-config.ts'
@@ -418,4 +418,39 @@ test.each([
   const { etcd } = withEtcdImage(seenWith({ version: '1.36.3', configuration }), wanted)
 
   expect(etcd.local.imageTag).toBe(expected)
+})
+
+describe('a worker that missed a patch downgrade', () => {
+  const later = '1.35.4'
+  const planFor = (b: object, own = {}, request = {}) =>
+    planWith({
+      version: to,
+      nodes: {
+        ...Object.fromEntries([...'acd'].map((name) => [name, { versions: [to] }])),
+        b: { versions: [later], missedDowngrade: true, ...b },
+      },
+      ...onB({ kubeadm: `v${later}`, kubelet: `v${later}`, ...own }),
+      request,
+    })
+
+  test('is downgraded by any later plan, unlike a kubelet that an administrator has installed', async () => {
+    const { upgraded, problems, commands } = await planFor({})
+
+    expect([upgraded, problems]).toEqual(['b', ''])
+    expect(commands).toContainEqual(expect.stringMatching(/--allow-downgrades .* kubelet=1.35.2-/))
+    expect((await planFor({ missedDowngrade: undefined })).upgraded).toBe('')
+    expect((await planFor({ versions: [to] })).upgraded).toBe('')
+  })
+
+  test('is named while it is unreachable', async () => {
+    expect((await planFor({ unreachable: 'no route to host' })).problems).toMatch(
+      /^warning nodes.b: .*1\.35\.4/,
+    )
+  })
+
+  test('fails a requested downgrade if it cannot get the older kubelet', async () => {
+    const { problems } = await planFor({}, { apt: undefined }, { allowsDowngrade: true })
+
+    expect(problems).toMatch(/^error packages: b has kubelet 1.35.4/)
+  })
 })

@@ -15,7 +15,14 @@ import {
   isConfiguredForHa,
   parseClusterConfiguration,
 } from '../../../kube/kubeadm/cluster-configuration.ts'
-import { addressOfType, listNodes, marksOf, nameOf, whyNotReady } from '../../../kube/kubeadm/nodes.ts'
+import {
+  addressOfType,
+  hasMissedDowngrade,
+  listNodes,
+  marksOf,
+  nameOf,
+  whyNotReady,
+} from '../../../kube/kubeadm/nodes.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { apiPortIn, dataFolderIn, flagIn, hostIn, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
 import { isInRange, sharesNetwork, tryRange } from '../../../spec/cidr.ts'
@@ -251,6 +258,7 @@ function describeNode({ object, answer, remedy }: AskedHost, etcd: EtcdView, end
     ...(gateway && { gateway }),
     ...(own?.balancer?.includes(noRedirectMark) && { skipsRedirect: true }),
     ...(notReady && { notReady }),
+    ...(hasMissedDowngrade(object) && { missedDowngrade: true }),
     ...(isCordonedByHoldfast(object) && { isDrained: true }),
     ...(typeof answer === 'string' && { unreachable: answer }),
     ...(remedy && { sshRemedy: remedy }),

@@ -4,8 +4,10 @@ import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { type ConvertStep, nodesIn, upgradeActions } from '../../../core/plan/convert.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
 import {
+  followsDowngrade,
   hasLaterPatch,
   lostMemberProblems,
+  missedDowngradeProblems,
   needsVersion,
   planUpgrade,
   skewProblems,
@@ -59,8 +61,8 @@ export async function upgradePlan(
   const state = upgradeState(observed, version, request)
   const { held, isDowngrade } = state
   const planned = planUpgrade(observed, version, state)
-  const holds = held.map(holdWarning)
-  if (planned.length === 0) return { steps: [], problems: [...skewProblems(observed), ...holds] }
+  const skipped = [...held.map(holdWarning), ...missedDowngradeProblems(observed.nodes, version, isDowngrade)]
+  if (planned.length === 0) return { steps: [], problems: [...skewProblems(observed), ...skipped] }
   const lost = lostMemberProblems(observed, version)
   if (lost.length > 0) return { steps: [], problems: lost }
   const api = await hosts.api()
@@ -74,13 +76,15 @@ export async function upgradePlan(
     examineNode(hosts.hostOf(node.name, node.internalIp), node, observed, {
       version,
       shared: shared ?? {},
-      isDowngrade,
+      isDowngrade: isDowngrade || followsDowngrade(node, version),
       isFirst: node.name === first,
       runtime: (await api.tryGet<Node>(nodePath(node.name)))?.status?.nodeInfo?.containerRuntimeVersion ?? '',
     }),
   )
   const isBehind = isDowngrade || compareVersions(observed.version, version) < 0
-  const unable = isBehind ? [] : found.filter(({ lacking }) => lacking.length > 0)
+  const mayWait = (node: HostNode): boolean =>
+    !isBehind && !(request.allowsDowngrade && followsDowngrade(node, version))
+  const unable = found.filter(({ node, lacking }) => lacking.length > 0 && mayWait(node))
   // No kubelet may get ahead of an apiserver.
   const waitsForMaster = unable.some(({ node }) => isMaster(node))
   const steps = planned
@@ -89,7 +93,7 @@ export async function upgradePlan(
   const upgraded = found.filter(({ node }) => steps.some((step) => step.nodes.includes(node.name)))
   const warnings = [
     ...unable.flatMap(({ lacking }) => lacking.map((one): Problem => ({ ...one, severity: 'warning' }))),
-    ...holds,
+    ...skipped,
   ]
   if (steps.length === 0) return { steps, problems: warnings }
   const hasMasters = upgraded.some(({ node }) => isMaster(node))

@@ -1,9 +1,10 @@
 import { messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { forgetsReadiness, type HostNode, isMaster } from '../../../core/plan/host-node.ts'
-import { needsVersion } from '../../../core/plan/upgrade-hosts.ts'
-import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
+import { followsDowngrade, needsVersion } from '../../../core/plan/upgrade-hosts.ts'
+import { compareVersions, isLaterPatch, minorOf } from '../../../core/plan/versions.ts'
 import type { ClusterConfiguration } from '../../../kube/kubeadm/cluster-configuration.ts'
+import { markMissedDowngrade } from '../../../kube/kubeadm/nodes.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { apiPortIn, hostIn } from '../../../kube/kubeadm/static-pod.ts'
 import { withoutV } from '../../../spec/kubernetes-version.ts'
@@ -36,18 +37,40 @@ import { copyBinaries, copyImages, upgradePackages, upgradeRuntime } from './upg
 
 const upgradeTimeoutMs = 15 * 60_000
 
+/**
+ * `upgrade apply` records the new version before its last phases. `upgrade node` cannot stand in for those: it creates no
+ * RBAC rules, such as the one for the apiserver's access to kubelets.
+ */
+const applyMark = `${controlPlaneUpgradeFolder}/apply`
+
 const patchesOf = (pass: UpgradePass): string =>
   inKubernetes(`${pass === 'kubelet' ? upgradeFolder : controlPlaneUpgradeFolder}/patches`)
 
 /** Restarts no kubelet. */
 export async function upgradeControlPlanes(context: StepContext, names: readonly string[]): Promise<void> {
   const observed = await context.observe()
+  if (context.goesBack) await markSkippedWorkers(context, observed)
   for (const next of nodesNamed(context, observed, names)) await upgradeControlPlane(context, observed, next)
+}
+
+/**
+ * Once the control planes have gone back, nothing else shows that these workers have to follow. An unreachable one may
+ * have a newer kubelet than it last reported.
+ */
+async function markSkippedWorkers(context: StepContext, { nodes }: ObservedCluster): Promise<void> {
+  const version = context.cluster.spec.kubernetesVersion
+  for (const { name, unreachable, missedDowngrade, versions: [kubelet = ''] = [] } of nodes)
+    if (!missedDowngrade && (unreachable || isLaterPatch(kubelet, version)))
+      await markMissedDowngrade(await context.api(), name, true)
 }
 
 export async function upgradeNodes(context: StepContext, names: readonly string[]): Promise<void> {
   const observed = await context.observe()
-  for (const next of nodesNamed(context, observed, names)) await upgradeNode(context, observed, next)
+  for (const next of nodesNamed(context, observed, names)) {
+    // Its step is not marked as going back, because that would exempt the plan's other changes from the comparison.
+    const follows = followsDowngrade(next.node, context.cluster.spec.kubernetesVersion)
+    await upgradeNode(follows ? { ...context, goesBack: 'downgrade' } : context, observed, next)
+  }
 }
 
 async function upgradeControlPlane(
@@ -58,7 +81,8 @@ async function upgradeControlPlane(
   const { node, host } = one
   const version = context.cluster.spec.kubernetesVersion
   const isFirst = observed.version !== version
-  const pass = isFirst ? 'first-control-plane' : 'control-plane'
+  const resumesApply = observed.facts.get(node.name)?.files.includes(applyMark)
+  const pass = isFirst || resumesApply ? 'first-control-plane' : 'control-plane'
   const kubernetesVersion = `v${version}`
   // Everything that may fail on any node runs before the first change.
   const prepared = isFirst ? observed.nodes.filter(({ unreachable }) => !unreachable) : [node]
@@ -80,6 +104,7 @@ async function upgradeControlPlane(
   if (isFirst && configuration !== observed.configuration)
     await writeConfiguration(await context.api(), configuration)
   await writeEditPatches(host, pass, input, environmentOf(observed, node))
+  if (isFirst) await host.writeFile(inKubernetes(applyMark), '')
   const upgrade = (): Promise<void> => runKubeadm(context, observed, one, pass)
   await (hasUpgradePhases(version) ? upgrade() : keepingAddons(context.api, host, upgrade))
   await untilReady(context, host)
@@ -112,6 +137,7 @@ async function upgradeNode(
   await untilItMayRestart(context, node)
   await upgradeKubelet(context, one, installation, version)
   await untilBack(context, node.name, version)
+  if (node.missedDowngrade) await markMissedDowngrade(await context.api(), node.name, false)
   if (isMaster(node)) await untilSteady(context, one)
   // Releases before 0.4.0 upgraded a master in one pass, and saved the add-ons in this pass's directory.
   if (isMaster(node)) await restoreAddons(context.api, host, upgradeFolder)
