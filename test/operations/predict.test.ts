@@ -1,10 +1,12 @@
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { userDataFor } from '../../src/core/plan/machine-settings.ts'
 import { replacementZones } from '../../src/core/plan/replacement-zones.ts'
+import * as reading from '../../src/kube/scheduling/read.ts'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { changeCluster } from '../../src/operations/cluster/change.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { predictReplacements } from '../../src/operations/cluster/predict.ts'
+import * as preparing from '../../src/operations/cluster/prepare.ts'
 import { openCluster } from '../../src/operations/operation.ts'
 import { clusterWithNodes, ready } from './replaced-nodes.ts'
 import { declare } from './support.ts'
@@ -38,7 +40,10 @@ beforeEach(async () => {
     memoryBytes: (name === 'large' ? 8 : 2) * 1024 ** 3,
   })
 })
-afterEach(() => world.close())
+afterEach(() => {
+  vi.restoreAllMocks()
+  return world.close()
+})
 
 function deploy(spec: object, metadata = {}) {
   const named = { namespace: 'shop', name: 'web' }
@@ -172,4 +177,20 @@ test.each([
   }))
 
   expect([...replacementZones(group, machines, steps).values()].join(' ')).toBe(wanted)
+})
+
+test('the two plans of a change read the applications once', async () => {
+  deploy({})
+  const reader = vi.spyOn(reading, 'applicationReader')
+  // The second plan ends here.
+  vi.spyOn(preparing, 'fetchAssets').mockRejectedValue(new Error('planned'))
+
+  await expect(
+    changeCluster(world.operation, 'try', (same) => same, {
+      apply: true,
+      replace: { machines: ['one'], force: true },
+    }),
+  ).rejects.toThrow('planned')
+
+  expect(reader).toHaveBeenCalledOnce()
 })

@@ -32,7 +32,7 @@ const managedKeys = [
   /^([^/]+\.)?(karpenter\.sh|karpenter\.k8s\.aws|cluster\.x-k8s\.io|medik8s\.io|aws-node-termination-handler)\//,
   /^weave\.works\/kured/,
 ]
-/** These describe the machine, whoever set them. */
+/** These describe the machine, so they never move, even if a user set them. */
 const machineLabels = [
   /^(beta\.)?kubernetes\.io\/(hostname|os|arch)$/,
   /^(beta|node)\.kubernetes\.io\/instance-type$/,

@@ -45,6 +45,7 @@ export interface ApplyOptions
     | 'taints'
     | 'keepsDestination'
     | 'keepsCharts'
+    | 'cache'
     | 'restoresSettings'
   > {
   /** Waits until every check passes. A plan that replaces machines always waits for them. */

@@ -46,6 +46,7 @@ export async function changeCluster(
     allowsDowngrade,
     liftsHolds,
     keepsCharts: true,
+    cache: {},
   }
   if (!apply) {
     const plan = await planCluster(operation, cluster, asked)
@@ -65,7 +66,13 @@ export async function changeCluster(
     await beforeChange?.(plan)
     await refuseLostLock(lock, cluster)
     await writeDeclared(operation, declared, change(declared.declaration))
-    const how = { ...options, former: declared.declaration, wait: true, keepsCharts: true }
+    const how = {
+      ...options,
+      former: declared.declaration,
+      wait: true,
+      keepsCharts: true,
+      cache: asked.cache,
+    }
     return applyCluster(keepingLock(operation, cluster, lock), cluster, how)
   })
 }

@@ -16,7 +16,7 @@ import type { PlannedCharts } from '../charts/plan.ts'
 import { type Cluster, type Operation, openCluster } from '../operation.ts'
 import { planSettings, type SettingsPlan } from '../settings/records.ts'
 import { findLosses, isUnknown, lossProblems, machinesThatBlockChecks } from './losses.ts'
-import { predictReplacements } from './predict.ts'
+import { type PredictionCache, predictReplacements } from './predict.ts'
 
 /** The steps of a change, and problems that prevent it. */
 export interface Plan {
@@ -51,6 +51,7 @@ export interface PlanOptions extends Omit<PlanRequest, 'stored'> {
   keepsDestination?: boolean
   /** Leaves releases as they are, and does not read the references of charts. */
   keepsCharts?: boolean
+  cache?: PredictionCache
 }
 
 /** Compares the spec with what exists. Changes nothing. */
@@ -59,7 +60,7 @@ export async function planCluster(
   cluster: string,
   options: PlanOptions = {},
 ): Promise<Plan> {
-  const { change = (same) => same, former, drain, keepsDestination, keepsCharts, ...request } = options
+  const { change = (same) => same, former, drain, keepsDestination, keepsCharts, cache, ...request } = options
   const { replace, errorsOnly, stepsOnly } = request
   const declared = await openCluster(operation, cluster, 'strict')
   await refuseUnfinishedDeletion(operation.store, cluster)
@@ -116,7 +117,9 @@ export async function planCluster(
   const predicted =
     stepsOnly || !replace
       ? { problems: [], notes: [] }
-      : await predictReplacements(operation, declared, { declaration, inventory, steps, health })
+      : await predictReplacements(operation, declared, { declaration, inventory, steps, health, cache })
+  // The steps follow, so a later plan has to look again.
+  if (former && cache) cache.found = undefined
   // An unhealthy machine is replaced whatever that does to its pods.
   if (errorsOnly && predicted.problems.some(({ severity }) => severity === 'error')) return planFully()
   const disruptions = errorsOnly

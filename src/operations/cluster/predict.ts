@@ -28,6 +28,12 @@ interface Planned {
   inventory: Inventory
   steps: readonly PlanStep[]
   health: Health | undefined
+  cache?: PredictionCache | undefined
+}
+
+/** Lets a change's second plan reuse the pods that its first one has listed. */
+export interface PredictionCache {
+  found?: { facts: ApplicationFacts; nodes: Map<string, Node> } | undefined
 }
 
 interface Prediction {
@@ -45,16 +51,20 @@ export async function predictReplacements(
   cluster: Cluster,
   planned: Planned,
 ): Promise<Prediction> {
-  const { declaration, inventory, steps, health } = planned
+  const { declaration, inventory, steps, health, cache = {} } = planned
   const machines = inventory.machines.filter(({ id }) =>
     steps.some((step) => step.action === 'replace-machine' && step.machine === id),
   )
   if (machines.length === 0 || !(await hasRun(operation, cluster.name))) return { problems: [], notes: [] }
   const read = (api: KubeApi) => readNodesAndApplications(api, machines)
+  const known = machines.every(({ id }) => cache.found?.nodes.has(id)) ? cache.found : undefined
   const found =
-    health?.apiError ?? (await withAdminApi(cluster, read, { timeoutMs: answerTimeoutMs }).catch(messageOf))
+    health?.apiError ??
+    known ??
+    (await withAdminApi(cluster, read, { timeoutMs: answerTimeoutMs }).catch(messageOf))
   if (typeof found === 'string') return { problems: [unchecked(whetherPodsRun, found)], notes: [] }
   const { facts, nodes } = found
+  if (facts.unseen.length === 0) cache.found = found
   const problems = facts.unseen
     .map((what) => unchecked(whetherPodsRun, `${what} could not be read`))
     .slice(0, 1)
