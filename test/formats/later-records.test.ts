@@ -19,6 +19,7 @@ import { readFleet } from '../../src/features/fleet/records.ts'
 import { readTurn } from '../../src/features/fleet/upgrade/record.ts'
 import { readVacancies } from '../../src/kube/succession/vacancies.ts'
 import { readBaseline } from '../../src/kube/workloads/stored-baseline.ts'
+import { upgradeBackupsFormat } from '../../src/operations/backups/upgrade-backups.ts'
 import { derivedKey } from '../../src/state/backups/age.ts'
 import { openFileStore } from '../../src/state/store/file.ts'
 import { readSet, specRecords } from '../../src/state/store/record-set.ts'
@@ -179,4 +180,10 @@ describe('what 8ceefcce wrote', () => {
 
     expect(await readKeptKubelet({ name: 'a', run })).toEqual(fieldsOf(text))
   })
+})
+
+test('the list of backups that upgrades took keeps every field', () => {
+  const text = readFileSync(join(import.meta.dirname, '../fixtures/2c5595a0/upgrade-backups.json'), 'utf8')
+
+  expect(upgradeBackupsFormat.write(upgradeBackupsFormat.parse(text, 'the list'))).toBe(text)
 })

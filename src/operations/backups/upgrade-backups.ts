@@ -21,7 +21,7 @@ interface UpgradeBackup {
 }
 
 /** `CLUSTER/upgrade-backups.json`, oldest first. */
-const upgradeBackupsFormat = structFormat({
+export const upgradeBackupsFormat = structFormat({
   backups: listOf(object<UpgradeBackup>({ id: string, uuid: string, takenAt: string, from: string })),
 })
 
