@@ -35,7 +35,7 @@ function wayBack(cluster: string, { action, takes }: LastStep): string {
   if (action === 'reboot-host')
     return `To go back, undo the patch with \`holdfast host reboot ${takes.join(' ')} --cluster ${cluster} --if-needed --patch COMMAND --yes\`.`
   if (action === 'upgrade-node')
-    return `To undo the upgrade of its kubelet, but not of its runtime, run \`holdfast upgrade cluster ${cluster} --revert-kubelet ${takes[0]} --yes\`.`
+    return `To undo the upgrade of its kubelet, run \`holdfast upgrade cluster ${cluster} --revert-kubelet ${takes[0]} --yes\`.`
   if (action === 'upgrade-control-plane')
     return `To undo a patch upgrade, run \`holdfast upgrade cluster ${cluster} --kubernetes-version PREVIOUS --yes\`. A minor upgrade cannot be undone.`
   if (action === 'replace-machine' || action === 'set-group')
