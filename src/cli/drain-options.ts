@@ -16,6 +16,16 @@ export const withComparisonOptions = (command: CliCommand): CliCommand =>
     .option('--accept-outage <workload>', 'go on even if NAMESPACE/KIND/NAME breaks; repeatable', workloads)
     .option('--reset-baseline', 'accept what an unfinished change has broken')
 
+/** For commands that compare applications with the data that they restore. */
+export const withRestoreComparison = (command: CliCommand): CliCommand =>
+  command
+    .option('--accept-outage <workload>', 'do not wait for NAMESPACE/KIND/NAME; repeatable', workloads)
+    .option(
+      '--validation-timeout <duration>',
+      'how long to wait for applications; 0 skips it (default: 10m)',
+      durationMs,
+    )
+
 function workloads(text: string, former: string[] = []): string[] {
   const given = text.split(',').map((one) => one.trim())
   if (!given.every((one) => /^[^/\s]+\/[^/\s]+\/[^/\s]+$/.test(one)))

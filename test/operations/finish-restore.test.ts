@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import * as oldKeys from '../../src/control-plane/old-keys.ts'
 import * as exemption from '../../src/kube/api/exempt-joining.ts'
+import * as restored from '../../src/operations/baseline/restored.ts'
 import * as recycleBin from '../../src/operations/cluster/recycle-bin.ts'
 import { recoverCluster } from '../../src/operations/recovery/recover.ts'
 import { rollBack } from '../../src/operations/recovery/roll-back.ts'
@@ -46,6 +47,18 @@ test.each([
   await recover()
   expect(step).toHaveBeenCalled()
   expect(await cluster.store.get(keys.rebuilt('try'))).toBeUndefined()
+})
+
+test('applications are compared when nothing is left to finish', async () => {
+  const { id } = await backUp(cluster)
+  const finish = vi.fn().mockRejectedValue(new Error('an application fails'))
+  vi.spyOn(restored, 'recordRestored').mockResolvedValue({ prepare: async () => {}, finish })
+
+  await expect(restore(id)).rejects.toThrow('an application fails')
+
+  expect(finish).toHaveBeenCalledWith('restore', expect.stringContaining(cluster.backups[1].backup.id))
+  expect(cluster.backups.at(-1).backup.generation).toBe(2)
+  await expect(recover()).rejects.toMatchObject({ code: 'quorum-exists' })
 })
 
 test('data that was set aside is refused if its Secrets need a key that is gone', async () => {

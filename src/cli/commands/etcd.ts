@@ -4,6 +4,7 @@ import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { inUnits } from '../../state/store/heartbeats.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { withRestoreComparison } from '../drain-options.ts'
 import { goneOption, keyOption } from '../options.ts'
 import { printItems, printResult, renderTable } from '../print.ts'
 
@@ -84,12 +85,13 @@ export function registerEtcd(program: CliCommand, cli: Cli): void {
 export const mebibytes = (bytes: number): string => (bytes / 1024 ** 2).toFixed(1)
 
 function registerRestore(etcd: CliCommand, cli: Cli): void {
-  etcd
-    .subcommand(
+  withRestoreComparison(
+    etcd.subcommand(
       'restore <BACKUP>',
       'Roll the cluster back to an etcd backup. Without --yes, show what would be lost.',
       '\nBacks up the current data first. The API is down for about half a minute.\n\nExamples:\n  holdfast etcd restore main-20261217t193005z --cluster try --yes',
-    )
+    ),
+  )
     .addOption(goneOption())
     .addOption(keyOption())
     .option('--no-backup', 'do not back up the current data first')

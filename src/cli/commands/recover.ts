@@ -7,6 +7,7 @@ import type { SnapshotReader } from '../../operations/recovery/salvage.ts'
 import { describeRepair } from '../../operations/repair.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { withRestoreComparison } from '../drain-options.ts'
 import { goneOption, keyOption } from '../options.ts'
 import { isTable, printResult, renderTable } from '../print.ts'
 import { salvageAsData, salvageText } from '../show-salvage.ts'
@@ -29,8 +30,9 @@ Examples:
   holdfast recover try --from main-20261217t193005z --yes`
 
 export function registerRecover(program: CliCommand, cli: Cli): void {
-  program
-    .subcommand('recover [NAME]', 'Recover a cluster that has lost etcd quorum.', examples)
+  withRestoreComparison(
+    program.subcommand('recover [NAME]', 'Recover a cluster that has lost etcd quorum.', examples),
+  )
     .withOutput()
     .option('--from <source>', 'the machine or backup to recover from')
     .addOption(goneOption())

@@ -4,6 +4,7 @@ import type { Operation } from '../../operations/operation.ts'
 import { inUnits } from '../../state/store/heartbeats.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { withRestoreComparison } from '../drain-options.ts'
 import { keyOption } from '../options.ts'
 
 interface RestoreOptions extends CommonOptions, BucketFlags {
@@ -29,9 +30,12 @@ export const withBucketOptions = (command: CliCommand): CliCommand =>
     .option('--ca <file>', 'CA certificate of the S3 endpoint, if the system does not trust it')
 
 export function registerRestore(program: CliCommand, cli: Cli): void {
-  withBucketOptions(
-    program.subcommand('restore [LOCATION]', 'Recreate a lost cluster from its backups.', examples),
+  const command = program.subcommand(
+    'restore [LOCATION]',
+    'Recreate a lost cluster from its backups.',
+    examples,
   )
+  withRestoreComparison(withBucketOptions(command))
     .withHostKeys()
     .option('--backup <backup>', 'backup to restore, as ID or UUID/ID (default: the newest)')
     .addOption(keyOption())

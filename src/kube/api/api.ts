@@ -54,6 +54,8 @@ interface EachOptions {
   most?: number
   /** For custom resources that are written back or shown, where null may differ from an absent field. */
   keepNulls?: boolean
+  /** Lists the objects as they were at this etcd revision. The error is `Expired` if that has been compacted. */
+  revision?: number
   signal?: AbortSignal
 }
 
@@ -134,10 +136,12 @@ export function kubeApi(connection: KubeConnection): KubeApi {
     async each<T>(
       path: string,
       onObject: (object: T) => void,
-      { most, keepNulls, signal }: EachOptions = {},
+      { most, keepNulls, revision, signal }: EachOptions = {},
     ) {
       const { objects, ...limits } = page
-      const query = new URLSearchParams({ limit: String(most ?? objects) })
+      const limit = String(most ?? objects)
+      const exact = revision && { resourceVersion: String(revision), resourceVersionMatch: 'Exact' }
+      let query = new URLSearchParams({ limit, ...exact })
       for (;;) {
         const reader = listReader((item) => onObject(item as T), keepNulls)
         const request = {
@@ -149,7 +153,8 @@ export function kubeApi(connection: KubeConnection): KubeApi {
         await transport.pieces(request, reader.push)
         const { metadata } = reader.end() as { metadata?: { resourceVersion?: string; continue?: string } }
         if (most !== undefined || !metadata?.continue) return metadata?.resourceVersion ?? ''
-        query.set('continue', metadata.continue)
+        // The token contains the revision, and the apiserver refuses a second one.
+        query = new URLSearchParams({ limit, continue: metadata.continue })
       }
     },
     create: (path, body) => exchange('POST', path, body),

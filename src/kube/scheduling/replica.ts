@@ -108,7 +108,7 @@ function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
   }
 }
 
-function ownerOf({ metadata }: Pod): Replica['owner'] {
+export function ownerOf({ metadata }: Pod): Replica['owner'] {
   const { name = '', labels, annotations, ownerReferences } = metadata ?? {}
   if (annotations?.['kubernetes.io/config.mirror']) return { kind: 'Node', name }
   const owner = ownerReferences?.find(({ controller }) => controller) ??

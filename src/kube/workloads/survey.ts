@@ -32,8 +32,8 @@ export interface Survey {
   unseen: string[]
 }
 
-/** Nodes whose kubelet has stopped reporting. The times come from the apiserver's clock. */
-async function readSilentNodes(api: Pick<KubeApi, 'each'>): Promise<string[]> {
+/** The last heartbeat of any kubelet, and the nodes that have stopped reporting. The times come from the apiserver's clock. */
+async function readSilentNodes(api: Pick<KubeApi, 'each'>): Promise<{ newestMs: number; silent: string[] }> {
   const leases = await collect(api, nodeLeasesPath, ({ metadata }: Lease) => [
     {
       node: metadata?.name ?? '',
@@ -41,9 +41,10 @@ async function readSilentNodes(api: Pick<KubeApi, 'each'>): Promise<string[]> {
     },
   ])
   const newestMs = leases.reduce((newest, { renewedMs }) => Math.max(newest, renewedMs), 0)
-  return leases.flatMap(({ node, renewedMs }) =>
+  const silent = leases.flatMap(({ node, renewedMs }) =>
     renewedMs > 0 && newestMs - renewedMs > silentAfterMs ? node : [],
   )
+  return { newestMs, silent }
 }
 
 /**
@@ -55,8 +56,10 @@ export async function surveyWorkloads(
   api: Pick<KubeApi, 'each'>,
   { broken, releases }: { broken: readonly string[]; releases: readonly string[] },
 ): Promise<Survey> {
-  const sinceMs = Date.now() - recentCrashMs
-  const down = new Set([...broken, ...(await readSilentNodes(api))])
+  const { newestMs, silent } = await readSilentNodes(api)
+  // Restored data may be days old.
+  const sinceMs = (newestMs || Date.now()) - recentCrashMs
+  const down = new Set([...broken, ...silent])
   const owned = new Set<string>()
   const [observed, exempt, nodes, pods] = await Promise.all([
     readWorkloads(api),

@@ -5,7 +5,7 @@ import { readBaseline } from '../../kube/workloads/stored-baseline.ts'
 import { type Survey, surveyWorkloads } from '../../kube/workloads/survey.ts'
 import { andList, truncated } from '../../spec/nearest.ts'
 import { recordEvent } from '../events/record.ts'
-import { acceptsOutageOf } from '../operation.ts'
+import { acceptsOutageOf, type Operation } from '../operation.ts'
 import type { GuardContext } from './context.ts'
 import { maxNamed } from './regression.ts'
 
@@ -18,10 +18,16 @@ export interface Recorded extends Pick<Survey, 'observed' | 'unseen'> {
 /** Takes a baseline of the workloads, or continues that of an unfinished change. It stores nothing. */
 export async function recordBaseline(context: GuardContext, api: KubeApi): Promise<Recorded> {
   const { operation } = context
-  const [unfinished, { observed, workloads, nodes, unseen }] = await Promise.all([
+  const [unfinished, survey] = await Promise.all([
     operation.comparison?.resetsBaseline ? undefined : readBaseline(api),
     surveyWorkloads(api, context),
   ])
+  return baselineOf(operation, survey, unfinished)
+}
+
+/** Leaves out the workloads whose outage the user accepts. */
+export function baselineOf(operation: Operation, survey: Survey, unfinished: Baseline | undefined): Recorded {
+  const { observed, workloads, nodes, unseen } = survey
   const baseline: Baseline = unfinished
     ? resumedBaseline(structuredClone(unfinished), { workloads })
     : {
@@ -38,7 +44,11 @@ export async function recordBaseline(context: GuardContext, api: KubeApi): Promi
 }
 
 /** Tells the user what the comparison will leave out, and records the overrides. */
-export async function announce({ operation, cluster }: GuardContext, recorded: Recorded): Promise<void> {
+export async function announce(
+  { operation, cluster }: GuardContext,
+  recorded: Recorded,
+  when = 'before the change',
+): Promise<void> {
   const { report, comparison: { acceptedOutages = [], resetsBaseline } = {} } = operation
   const { baseline, unfinished, observed, unseen } = recorded
   const note = (message: string): void => report({ type: 'note', message })
@@ -48,7 +58,7 @@ export async function announce({ operation, cluster }: GuardContext, recorded: R
   const unwell = Object.entries(baseline.workloads).flatMap(([key, { ready, desired, crashing }]) =>
     crashing || ready < desired ? key : [],
   )
-  if (unwell.length > 0) note(`Not fully healthy before the change: ${listed(unwell)}`)
+  if (unwell.length > 0) note(`Not fully healthy ${when}: ${listed(unwell)}`)
   if (unseen.length > 0) warn(report, `Not compared, because of their kind: ${listed(unseen)}`)
   const accepted = [...observed.keys()].filter((key) => acceptsOutageOf(operation, key))
   if (accepted.length < acceptedOutages.length)

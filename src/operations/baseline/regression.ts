@@ -46,15 +46,32 @@ function wayBack(cluster: string, { action, takes }: LastStep): string {
   return `To go back, ${revert}, and run \`holdfast update cluster ${cluster} --yes\`.`
 }
 
+type Regressed = Pick<Regression, 'workloads' | 'others'>
+
+const workloadLines = ({ workloads, others }: Regressed): string[] => [
+  ...workloads.map(({ text }) => text),
+  ...(others > 0 ? [`and ${others} more`] : []),
+]
+
+/** Nothing is left to resume, and a second restore would discard every write since the first. Pure. */
+export function restoreRegression(found: Regressed & { done: string; remedy: string }): HoldfastError {
+  const lines = [
+    `${found.done}, but something that worked in the restored data fails:`,
+    ...workloadLines(found),
+  ]
+  return new HoldfastError('regression', lines.join('\n  '), {
+    remedy: `Fix these workloads; etcd holds neither their images nor their volumes' data. ${found.remedy}`,
+  })
+}
+
 /** Names the step, what it broke and why, and what to do. Pure. */
 export function regressionError(found: Regression): HoldfastError {
-  const { cluster, step, isDone, failures, workloads, others, cordoned, undrained } = found
+  const { cluster, step, isDone, failures, workloads, cordoned, undrained } = found
   const after = step ? ` after the step "${step.title}"` : ''
   const lines = [
     `${isDone ? 'The change is complete, but' : 'The change has stopped, because'} something that worked before fails${after}:`,
     ...firstOf(failures.map(describeFailure), maxNamed),
-    ...workloads.map(({ text }) => text),
-    ...(others > 0 ? [`and ${others} more`] : []),
+    ...workloadLines(found),
   ]
   const [first] = workloads
   const override = first && failures.length === 0 ? `--accept-outage ${first.key}` : '--reset-baseline'

@@ -51,7 +51,10 @@ export interface WorkloadComparer {
 }
 
 /** @param seen the workloads as the baseline was taken, whose pods need no second look until their status changes */
-export function openComparer(seen: ReadonlyMap<string, ObservedWorkload>): WorkloadComparer {
+export function openComparer(
+  seen: ReadonlyMap<string, ObservedWorkload>,
+  read: typeof readWorkloads = readWorkloads,
+): WorkloadComparer {
   const versions = new Map([...seen].map(([key, { version }]) => [key, version]))
   const foreign: WorkloadComparer['foreign'] = new Map()
   const updated = new Map<string, number>()
@@ -59,7 +62,7 @@ export function openComparer(seen: ReadonlyMap<string, ObservedWorkload>): Workl
     foreign,
     updatedPods: () => [...updated.values()].reduce((sum, count) => sum + count, 0),
     async poll(api, baseline, recovered, awaitsRollouts) {
-      const observed = await readWorkloads(api)
+      const observed = await read(api)
       const open = Object.entries(baseline.workloads).filter(([key]) => !recovered.has(key))
       const touched = open.flatMap(([key, { crashing }]) => {
         const now = observed.get(key)

@@ -11,9 +11,11 @@ import { etcdClients } from '../../kube/etcd/view.ts'
 import { deleteBaseline } from '../../kube/workloads/stored-baseline.ts'
 import { readRotation } from '../../state/pki/rotation.ts'
 import { keys } from '../../state/store/keys.ts'
-import type { Restored } from '../../state/store/marks.ts'
+import { type Restored, rebuiltFormat } from '../../state/store/marks.ts'
+import { readRecord } from '../../state/store/store.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
+import { notCompared, type RestoreComparison, recordRestored } from '../baseline/restored.ts'
 import { keepBinContents } from '../cluster/recycle-bin.ts'
 import { validateCluster } from '../cluster/validate.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
@@ -29,6 +31,7 @@ const webhooksWithinMs = 5 * 60_000
  * Runs after `rebuildEtcd`: reconciles the data with the current keys and machines, waits until the cluster is ready,
  * and backs it up.
  * @param isHeld no controller-manager runs, so the cluster cannot become ready
+ * @returns the comparison of the applications, which the caller finishes after its own last step
  * @throws HoldfastError `cluster-incomplete`, `checks-not-passed`
  */
 export async function finishRestore(
@@ -36,7 +39,7 @@ export async function finishRestore(
   cluster: Cluster,
   restored: Restored,
   isHeld = false,
-): Promise<void> {
+): Promise<RestoreComparison> {
   const { report, store } = operation
   const failures: string[] = []
   // One failure must not skip the other steps, or the backup.
@@ -51,6 +54,7 @@ export async function finishRestore(
       if (!restored.isCurrent) await admitNewMachines(operation, cluster, api)
     }),
   )
+  const recording = recordApplications(operation, cluster, isHeld)
   // A webhook may refuse this until its pods run, so it is repeated once they do.
   const keepVolumes = async (api: KubeApi) => restored.isCurrent || keepBinContents(api)
   await withAdminApi(cluster, keepVolumes).catch(() => {})
@@ -60,6 +64,7 @@ export async function finishRestore(
   const waitMs = 2 * timeLimitMs(restored.sizeBytes)
   if (!isHeld) await validateCluster(operation, cluster, { waitMs, mustPass: true, asApplied: true })
   await releasing
+  const comparison = await recording
   await untilControllersRun(operation, cluster)
   await orFail(`webhooks still have the match condition ${exemptionName}`, async (api) => {
     if (!isHeld) await untilWebhooksRun(operation, api)
@@ -78,7 +83,10 @@ export async function finishRestore(
     type: 'note',
     message: `${cluster.name} ${isHeld || failures.length > 0 ? 'serves its API' : 'is ready'} again. Taking a backup to finish.`,
   })
-  await backUpAfter(operation, cluster, 'The restored data has no backup yet')
+  await Promise.all([
+    backUpAfter(operation, cluster, 'The restored data has no backup yet'),
+    comparison.prepare(),
+  ])
   if (failures.length > 0) {
     const finish = await howToFinish(operation, cluster.name)
     const message = `The data of ${cluster.name} is in place, but ${failures.join(', and ')}`
@@ -86,6 +94,22 @@ export async function finishRestore(
   }
   await store.delete(keys.undo(cluster.name))
   await store.delete(keys.rebuilt(cluster.name))
+  return comparison
+}
+
+/** Never throws. */
+async function recordApplications(
+  operation: Operation,
+  cluster: Cluster,
+  isHeld: boolean,
+): Promise<RestoreComparison> {
+  if (isHeld) return notCompared(operation, 'the controller-manager is stopped')
+  const attempt = await readRecord(operation.store, keys.rebuilt(cluster.name), rebuiltFormat).catch(
+    () => undefined,
+  )
+  return attempt?.generations && attempt.generations.main === undefined
+    ? notCompared(operation, 'only Events were replaced')
+    : recordRestored(operation, cluster)
 }
 
 /**

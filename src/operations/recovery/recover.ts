@@ -2,6 +2,7 @@ import { HoldfastError } from '../../base/errors.ts'
 import { type DataSurvey, isLost, type Repair } from '../../control-plane/control-plane.ts'
 import { findCopy } from '../../core/quorum/recovery.ts'
 import { keepingDownloads } from '../backups/downloads.ts'
+import { notCompared } from '../baseline/restored.ts'
 import { journalled } from '../journal.ts'
 import { withLockedCluster } from '../lock.ts'
 import { clusterOf, type Operation } from '../operation.ts'
@@ -52,7 +53,8 @@ interface RecoverOptions {
  * Recovers a cluster that lost etcd quorum, as the next generation, from the copy with the most data. It can
  * be killed at any moment and run again.
  * @returns whether the controller-manager stays stopped until the operator has checked the data
- * @throws HoldfastError `quorum-exists`, `nothing-left`, `member-not-rebuilt`, `recovery-outdated`, `salvage-inexact`
+ * @throws HoldfastError `quorum-exists`, `nothing-left`, `member-not-rebuilt`, `recovery-outdated`, `salvage-inexact`,
+ * and `regression` once it is complete
  */
 export async function recoverCluster(
   operation: Operation,
@@ -93,9 +95,13 @@ export async function recoverCluster(
       { spec: 'recovery' },
     ),
   )
-  if (restored) await finishRestore(operation, cluster, restored, isHeld)
   // Its control plane is opened again, because it may have read the old addresses.
-  else await untilControllersRun(operation, await clusterOf(operation, cluster), { hasOnlyMoved: true })
+  if (!restored)
+    await untilControllersRun(operation, await clusterOf(operation, cluster), { hasOnlyMoved: true })
+  const comparison = restored
+    ? await finishRestore(operation, cluster, restored, isHeld)
+    : notCompared(operation, 'no data was replaced')
+  await comparison.finish('recovery')
   return { isHeld }
 }
 

@@ -69,10 +69,15 @@ export async function recreateCluster(operation: Operation, lost: LostCluster): 
     })
     return opened
   })
-  await finishRestore(operation, created, { isCurrent: false, sizeBytes: backup.sizeBytes })
+  const comparison = await finishRestore(operation, created, {
+    isCurrent: false,
+    sizeBytes: backup.sizeBytes,
+  })
   await store.delete(keys.masterFiles(cluster))
   await store.delete(keys.restoring(cluster))
-  return addContext(operation, await exportedEntry(operation, created))
+  const added = await addContext(operation, await exportedEntry(operation, created))
+  await comparison.finish('restore', `The kubectl context is ${added.context}.`)
+  return added
 }
 
 /** Stores the cluster's records, unless an earlier attempt did. Each attempt checks the hosts until one is changed. */

@@ -137,8 +137,10 @@ export async function rollBack(
       { spec: 'recovery' },
     ),
   )
-  await finishRestore(operation, cluster, restored)
-  return before && restoreCommand(cluster.name, before)
+  const comparison = await finishRestore(operation, cluster, restored)
+  const undo = before && restoreCommand(cluster.name, before)
+  await comparison.finish('restore', undo && `To undo it: ${undo}`)
+  return undo
 }
 
 const restoreCommand = (cluster: string, id: string): string =>

@@ -245,7 +245,8 @@ test('one of three masters is enough to recover, once the others are known to be
     said: expect.stringContaining('--gone host-b,host-c'),
   })
 
-  await holdfast('recover', 'farm', '--gone', 'host-b,host-c', '--yes')
+  // All replicas of a workload may have been on the lost hosts.
+  await holdfast('recover', 'farm', '--gone', 'host-b,host-c', '--validation-timeout=0', '--yes')
 
   expect(await kubectl('get', 'configmaps', '-o', 'name')).toContain('last')
   expect(await bed.start(['validate', 'cluster', 'farm', '--quick'])).toMatchObject({
@@ -271,6 +272,8 @@ test('after all hosts are lost, `restore` creates the cluster on new ones from a
     `--key=${join(lost, 'backup.key')}`,
     `--backup=${id}`,
     '--accept-new-host-keys',
+    // The new hosts get the application's image only afterwards.
+    '--validation-timeout=0',
     '--yes',
   )
 

@@ -11,6 +11,7 @@ import { readRevisions } from '../../../src/kube/etcd/database.ts'
 import { parseMessage } from '../../../src/kube/etcd/protobuf.ts'
 import * as etcdView from '../../../src/kube/etcd/view.ts'
 import * as comparison from '../../../src/operations/baseline/guard.ts'
+import * as restored from '../../../src/operations/baseline/restored.ts'
 import { applyCluster } from '../../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../../src/operations/cluster/create.ts'
 import * as components from '../../../src/operations/components/component.ts'
@@ -93,6 +94,7 @@ export async function simulatedCluster(kubernetesVersion: string): Promise<Simul
     abandon: nothing,
     finish: nothing,
   })
+  vi.spyOn(restored, 'recordRestored').mockResolvedValue({ prepare: nothing, finish: nothing })
   vi.spyOn(parser, 'parseDocuments').mockImplementation(parseOnce)
   await createCluster(operation, declare({ kubernetesVersion, masters: 3, workers: 1 }))
   await givePki(operation)
