@@ -36,8 +36,8 @@ export interface Survey {
   settlesInMs: number
 }
 
-/** Nodes whose kubelet has stopped reporting. The times come from the apiserver's clock. */
-async function readSilentNodes(api: Pick<KubeApi, 'each'>): Promise<string[]> {
+/** The last heartbeat of any kubelet, and the nodes that have stopped reporting. The times come from the apiserver's clock. */
+async function readSilentNodes(api: Pick<KubeApi, 'each'>): Promise<{ newestMs: number; silent: string[] }> {
   const leases = await collect(api, nodeLeasesPath, ({ metadata }: Lease) => [
     {
       node: metadata?.name ?? '',
@@ -45,9 +45,10 @@ async function readSilentNodes(api: Pick<KubeApi, 'each'>): Promise<string[]> {
     },
   ])
   const newestMs = leases.reduce((newest, { renewedMs }) => Math.max(newest, renewedMs), 0)
-  return leases.flatMap(({ node, renewedMs }) =>
+  const silent = leases.flatMap(({ node, renewedMs }) =>
     renewedMs > 0 && newestMs - renewedMs > silentAfterMs ? node : [],
   )
+  return { newestMs, silent }
 }
 
 /**
@@ -60,8 +61,10 @@ export async function surveyWorkloads(
   { broken, releases }: { broken: readonly string[]; releases: readonly string[] },
 ): Promise<Survey> {
   const beganMs = Date.now()
-  const sinceMs = beganMs - recentCrashMs
-  const down = new Set([...broken, ...(await readSilentNodes(api))])
+  const { newestMs, silent } = await readSilentNodes(api)
+  // Restored data may be days old.
+  const sinceMs = (newestMs || beganMs) - recentCrashMs
+  const down = new Set([...broken, ...silent])
   const owned = new Set<string>()
   let steadyAtMs = 0
   const [observed, exempt, nodes, pods] = await Promise.all([

@@ -5,7 +5,7 @@ import { readBaseline } from '../../kube/workloads/stored-baseline.ts'
 import { type Survey, surveyWorkloads } from '../../kube/workloads/survey.ts'
 import { andList, truncated } from '../../spec/nearest.ts'
 import { recordEvent } from '../events/record.ts'
-import { acceptsOutageOf, pause } from '../operation.ts'
+import { acceptsOutageOf, type Operation, pause } from '../operation.ts'
 import type { GuardContext } from './context.ts'
 import { maxNamed } from './regression.ts'
 
@@ -22,17 +22,23 @@ export async function recordBaseline(
   mayWait = false,
 ): Promise<Recorded> {
   const { operation } = context
-  async function survey(): Promise<Survey> {
+  async function settledSurvey(): Promise<Survey> {
     const first = await surveyWorkloads(api, context)
     if (!mayWait || first.settlesInMs <= 0) return first
     // A pod that has only just started may be about to crash, which would not be the change's fault.
     await pause(operation, first.settlesInMs)
     return surveyWorkloads(api, context)
   }
-  const [unfinished, { observed, workloads, nodes, unseen }] = await Promise.all([
+  const [unfinished, survey] = await Promise.all([
     operation.comparison?.resetsBaseline ? undefined : readBaseline(api),
-    survey(),
+    settledSurvey(),
   ])
+  return baselineOf(operation, survey, unfinished)
+}
+
+/** Leaves out the workloads whose outage the user accepts. */
+export function baselineOf(operation: Operation, survey: Survey, unfinished: Baseline | undefined): Recorded {
+  const { observed, workloads, nodes, unseen } = survey
   const baseline: Baseline = unfinished
     ? resumedBaseline(structuredClone(unfinished), { workloads })
     : {
@@ -49,7 +55,11 @@ export async function recordBaseline(
 }
 
 /** Tells the user what the comparison will leave out, and records the overrides. */
-export async function announce({ operation, cluster }: GuardContext, recorded: Recorded): Promise<void> {
+export async function announce(
+  { operation, cluster }: GuardContext,
+  recorded: Recorded,
+  when = 'before the change',
+): Promise<void> {
   const { report, comparison: { acceptedOutages = [], resetsBaseline } = {} } = operation
   const { baseline, unfinished, observed, unseen } = recorded
   const note = (message: string): void => report({ type: 'note', message })
@@ -59,7 +69,7 @@ export async function announce({ operation, cluster }: GuardContext, recorded: R
   const unwell = Object.entries(baseline.workloads).flatMap(([key, { ready, desired, crashing }]) =>
     crashing || ready < desired ? key : [],
   )
-  if (unwell.length > 0) note(`Not fully healthy before the change: ${listed(unwell)}`)
+  if (unwell.length > 0) note(`Not fully healthy ${when}: ${listed(unwell)}`)
   if (unseen.length > 0) warn(report, `Not compared, because of their kind: ${listed(unseen)}`)
   const accepted = [...observed.keys()].filter((key) => acceptsOutageOf(operation, key))
   if (accepted.length < acceptedOutages.length)
