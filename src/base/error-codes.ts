@@ -56,7 +56,10 @@ export const errorCodes = {
     'cluster-not-made': [notReady, 'the cluster is declared but has not been created yet'],
     'cluster-deleted': [conflict, 'the cluster was deleted while a command was waiting for it'],
     'cluster-not-ready': [notReady, '`up` timed out; the message gives the last reason'],
-    regression: [notReady, 'a change or a restore [broke something](comparison.md) that worked before it'],
+    regression: [
+      notReady,
+      'something that [worked before a change](comparison.md), or in restored data, does not work',
+    ],
     'chart-failed':
       "a [chart](charts.md) could not be installed, upgraded or removed; the message includes Helm's error",
     'checks-not-passed': [notReady, '`validate --wait` timed out'],

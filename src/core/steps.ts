@@ -52,7 +52,7 @@ export type CloudStep = StepDescription &
     | { action: 'drain-endpoint'; machine: string }
     /** Its group replaces it or, with `shrink`, shrinks by one. */
     | { action: 'terminate-machine'; machine: string; shrink?: true }
-    | { action: 'delete-group'; group: string }
+    | { action: 'delete-group'; group: string; removes?: readonly string[] }
     | { action: 'delete-volume'; volume: string }
     | { action: 'delete-claim'; claim: string }
     | { action: 'delete-load-balancer'; balancer: string }

@@ -37,8 +37,7 @@ export async function runSteps(
     }
     await after?.()
   } catch (error) {
-    if (hasCode(error, 'cluster-incomplete')) await guard?.abandon()
-    throw error
+    throw guard && hasCode(error, 'cluster-incomplete') ? await guard.abandon(error) : error
   }
   await guard?.finish()
 }

@@ -305,6 +305,40 @@ test('what was broken before, or accepts an outage, stops nothing', async () => 
   expect(done).toEqual({ patched: ['a', 'b'], error: undefined })
 })
 
+test('a workload that fails while another is awaited stops the change', async () => {
+  const { world, deploy, reboot } = await shop()
+  deploy({ name: 'slow', ready: ['a'] })
+  let lists = 0
+
+  const { error } = await reboot(
+    ['a'],
+    () => {
+      deploy({ name: 'slow', ready: [], failing: ['a'] })
+      world.refuse = (request) => {
+        if (request !== 'GET /apis/apps/v1/deployments' || ++lists !== 2) return undefined
+        deploy({ name: 'slow', ready: ['a'] })
+        deploy({ ready: ['b'], failing: ['a'] })
+      }
+    },
+    { timeoutMs: 1_000 },
+  )
+
+  expect(error?.message).toContain('shop/Deployment/web has 1 of 2')
+})
+
+test('a DaemonSet that has no node left is named', async () => {
+  const { world, reboot, warnings } = await shop()
+  const place = (count: number) =>
+    world.objects.set('/apis/apps/v1/daemonsets/gpu', {
+      metadata: { namespace: 'shop', name: 'gpu', uid: 'gpu' },
+      status: { desiredNumberScheduled: count, numberReady: count, updatedNumberScheduled: count },
+    })
+  place(1)
+
+  expect((await reboot(['a'], () => place(0))).error).toBeUndefined()
+  expect(warnings()).toEqual(['Not compared, because no node matches it any more: shop/DaemonSet/gpu'])
+})
+
 test('a pod that has just started, and crashes by itself, stops nothing', async () => {
   const { world, deploy, reboot } = await shop()
   deploy({ name: 'new', ready: ['c'] })

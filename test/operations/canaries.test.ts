@@ -7,7 +7,7 @@ import { readyNode, standInApi } from '../kube/smoke-test/stand-in-api.ts'
 import { declare, testOperation } from './support.ts'
 
 /** A Deployment without a disruption budget, whose controller and scheduler act at once. */
-async function shop(placed: string[], { nodes = ['a', 'b'], volumes = [] } = {}) {
+async function shop(placed: string[], { nodes = ['a', 'b'], ...spec } = {}) {
   const { api, world, caPem } = await standInApi()
   const { operation, remove } = testOperation()
   onTestFinished(remove)
@@ -40,7 +40,7 @@ async function shop(placed: string[], { nodes = ['a', 'b'], volumes = [] } = {})
           labels: { app: 'web', 'pod-template-hash': 'x' },
           ownerReferences: [{ apiVersion: 'apps/v1', kind: 'ReplicaSet', name: 'web-x', controller: true }],
         },
-        spec: { nodeName, containers: [], volumes },
+        spec: { nodeName, containers: [], ...spec },
         status: {
           conditions: [
             { type: 'Ready', status: ready ? 'True' : 'False' },
@@ -71,10 +71,14 @@ async function shop(placed: string[], { nodes = ['a', 'b'], volumes = [] } = {})
   }
 
   /** @param batches the nodes that are drained and patched at the same time */
-  async function reboot(batches: string[][], patch = (_node: string) => {}, change = {}) {
+  async function reboot(
+    batches: string[][],
+    patch = (_node: string) => {},
+    { action = 'reboot-host', ...change } = {},
+  ) {
     const steps = batches.flatMap((batch) =>
       batch.map((node, at) => ({
-        action: 'reboot-host',
+        action,
         where: `node ${node}`,
         nodes: [node],
         beside: at > 0,
@@ -175,6 +179,49 @@ test('an error of the API only delays the canary', async () => {
   let refusals = 1
   world.refuse = (request) =>
     request === 'GET /api/v1/pods' && cordoned().length > 0 && refusals-- > 0 ? [403, 'not yet'] : undefined
+
+  expect([(await reboot([['a']])).error.code, fewest()]).toEqual(['regression', 1])
+})
+
+test('a refused eviction is retried, unless a budget refuses it', async () => {
+  const { world, reboot, crashes, fewest } = await shop(['a', 'a'])
+  crashes.add('b')
+  let refusals = 1
+  world.refuse = (request) =>
+    request.endsWith('/eviction') && refusals-- > 0 ? [500, 'webhook timed out'] : undefined
+
+  expect([(await reboot([['a']])).error.code, fewest()]).toEqual(['regression', 1])
+})
+
+test('a host is not removed while it has the only place for an application', async () => {
+  const { reboot, full, fewest, cordoned } = await shop(['b', 'b'])
+  full.add('a')
+
+  const { patched, error } = await reboot([['b']], undefined, { action: 'remove-host' })
+
+  expect([patched, error.code, fewest(), cordoned()]).toEqual([[], 'regression', 1, []])
+})
+
+test('replicas that have to follow another pod do not stop the change', async () => {
+  const affinity = {
+    podAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [{ topologyKey: 'host' }] },
+  }
+  const { reboot, full } = await shop(['a', 'a'], { affinity })
+
+  expect(await reboot([['a'], ['b']], (node) => node === 'a' && full.add(node))).toEqual({
+    patched: ['a', 'b'],
+    error: undefined,
+  })
+})
+
+test("another workload's pod that matches the selector is no replica", async () => {
+  const { world, reboot, crashes, fewest } = await shop(['a', 'a'])
+  crashes.add('b')
+  world.objects.set('/api/v1/namespaces/shop/pods/worker', {
+    metadata: { name: 'worker', labels: { app: 'web' }, ownerReferences: [{ kind: 'Job', name: 'worker' }] },
+    spec: { nodeName: 'b', containers: [] },
+    status: { conditions: [{ type: 'Ready', status: 'True' }] },
+  })
 
   expect([(await reboot([['a']])).error.code, fewest()]).toEqual(['regression', 1])
 })

@@ -20,8 +20,8 @@ export interface Move {
   leaving: readonly string[]
   /** The canary has been evicted. */
   hasBegun: boolean
-  /** Another node has run this workload during the change, so there has to be a place for it. */
-  hadOtherNode: boolean
+  /** There has to be a place for it elsewhere: another node has run it during the change, or this one will not return. */
+  mustFit: boolean
   nowMs: number
 }
 
@@ -36,16 +36,17 @@ export const needsCanary = (before: RecordedWorkload, now: WorkloadStatus): bool
 export function nextCanaryStep(
   pods: readonly PlacedPod[],
   desired: number,
-  { node, leaving, hasBegun, hadOtherNode, nowMs }: Move,
+  { node, leaving, hasBegun, mustFit, nowMs }: Move,
 ): 'evict' | 'wait' | 'done' {
   const isLeaving = (pod: PlacedPod): boolean => leaving.includes(pod.node ?? '')
   const serving = pods.filter((pod) => pod.isReady && isLeaving(pod))
   const others = pods.filter((pod) => !isLeaving(pod))
   if (serving.length === 0) return 'done'
   if (others.some((pod) => pod.isReady && isSteady(pod, nowMs))) return 'done'
-  if (others.some((pod) => !pod.isUnschedulable || (hasBegun && hadOtherNode))) return 'wait'
+  if (others.some((pod) => !pod.isUnschedulable || (hasBegun && mustFit))) return 'wait'
   // Only this node can run it, so it has to wait for the node's return.
   if (others.length > 0) return 'done'
-  if (hasBegun) return pods.length < desired ? 'wait' : 'done'
+  // The canary may also be starting on a node whose drain has yet to cordon it.
+  if (hasBegun) return serving.length < desired ? 'wait' : 'done'
   return serving.length >= 2 && serving.some((pod) => pod.node === node) ? 'evict' : 'done'
 }

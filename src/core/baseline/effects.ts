@@ -28,7 +28,7 @@ export const stepId = ({ action, where }: PlanStep): string => `${action} ${wher
 
 function removedBy(step: PlanStep): readonly string[] {
   if (step.action === 'remove-host') return step.nodes
-  if (step.action === 'set-group') return step.removes ?? []
+  if (step.action === 'set-group' || step.action === 'delete-group') return step.removes ?? []
   return 'machine' in step && step.machine !== undefined ? [step.machine] : []
 }
 
@@ -54,6 +54,10 @@ export function effectOf(batch: readonly PlanStep[], awaitsMachines = true): Eff
     steps: steps.map(stepId),
   }
 }
+
+/** Whether no node takes the place of those that these steps drain. Pure. */
+export const shrinksCluster = ({ action }: Effect): boolean =>
+  ['set-group', 'delete-group', 'remove-host'].includes(action)
 
 /** Whether these steps take only unhealthy nodes, so that a regression must not stop them. Pure. */
 export const isRepair = ({ takes }: Effect, unhealthy: readonly string[]): boolean =>

@@ -48,6 +48,7 @@ export function planApply(declaration: Declaration, inventory: Inventory, facts:
           reason: 'it is no longer declared; its nodes are drained first',
           action: 'delete-group',
           group: name,
+          removes: inventory.machines.flatMap(({ id, group }) => (group === name ? id : [])),
         }),
       ),
   ]

@@ -9,6 +9,7 @@ import {
   canSchedule,
   type DrainApi,
   evict,
+  isAboutBudget,
   isPodGone,
   type LeavingPod,
   listLeavingPods,
@@ -164,7 +165,9 @@ async function evictAll(drain: Drain, pods: readonly LeavingPod[]): Promise<Wait
     const some = pods.slice(from, from + maxConcurrentEvictions)
     await Promise.all(
       some.map(async (pod) => {
-        const why = await evict(drain.api, pod)
+        const why = await evict(drain.api, pod).catch((error: unknown) =>
+          error instanceof KubeApiError ? error.message : Promise.reject(error),
+        )
         if (why !== undefined) return refused.set(pod, why)
         if (drain.pods) drain.pods.staying = drain.pods.staying.filter((other) => other !== pod)
         return drain.terminating.set(pod, drain.nowMs() + pod.graceMs + stuckAfterMs)
@@ -203,9 +206,6 @@ const interrupted = (node: string, reason: string): HoldfastError =>
   new HoldfastError('interrupted', `Stopped while draining ${node}: ${reason}`, {
     remedy: `Rerun the command to resume. ${uncordonHint}`,
   })
-
-/** The apiserver uses both spellings. The status is not enough, because other limits also return 429. */
-const isAboutBudget = (message: string): boolean => /disruption ?budget/i.test(message)
 
 /** Describes the PodDisruptionBudgets that block a pod's eviction. */
 async function describeBudgets(api: DrainApi, pod: LeavingPod): Promise<string> {

@@ -1,4 +1,4 @@
-import { isKubeReason, type KubeApi, KubeApiError } from '../api/api.ts'
+import { isKubeReason, type KubeApi } from '../api/api.ts'
 import { isReady, type Node, type Pod, type PodSpec, type Taint } from '../api/objects.ts'
 
 /** The requests that a drain makes. */
@@ -35,10 +35,10 @@ export async function listLeavingPods(api: DrainApi, node: string): Promise<Leav
   }
 }
 
-/** Returns the apiserver's reason if the eviction is rejected. */
-export async function evict(api: DrainApi, pod: LeavingPod): Promise<string | undefined> {
+/** @throws KubeApiError if the eviction is rejected */
+export async function evict(api: DrainApi, pod: LeavingPod): Promise<void> {
   const { name, namespace, uid, isTerminating } = pod
-  if (isTerminating) return undefined
+  if (isTerminating) return
   try {
     await api.create(`${pathOf(pod)}/eviction`, {
       apiVersion: 'policy/v1',
@@ -47,14 +47,15 @@ export async function evict(api: DrainApi, pod: LeavingPod): Promise<string | un
       // A StatefulSet's replacement pod has the same name, on another node.
       deleteOptions: { preconditions: { uid } },
     })
-    return undefined
   } catch (error) {
-    if (!(error instanceof KubeApiError)) throw error
     // The apiserver checks the budget before the UID precondition.
     const isGone = isKubeReason(error, 'NotFound') || (await isPodGone(api, pod).catch(() => false))
-    return isGone ? undefined : error.message
+    if (!isGone) throw error
   }
 }
+
+/** The apiserver uses both spellings. The status is not enough, because other limits also return 429. */
+export const isAboutBudget = (message: string): boolean => /disruption ?budget/i.test(message)
 
 /** Whether the pod has terminated. A new pod may have taken its name. */
 export async function isPodGone(api: DrainApi, pod: LeavingPod): Promise<boolean> {

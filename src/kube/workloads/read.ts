@@ -6,7 +6,7 @@ import { type LabelSelector, selectorText } from '../api/label-selector.ts'
 import { type Deployment, isReady, type Pod } from '../api/objects.ts'
 import { type Workload, whyUnready } from '../api/rollout.ts'
 import { workloadKey } from '../scheduling/read.ts'
-import { acceptAnnotation } from '../scheduling/replica.ts'
+import { acceptAnnotation, ownerOf } from '../scheduling/replica.ts'
 import { type ContainerStatus, containersOf } from './causes.ts'
 
 /** Reads how many replicas each workload has. It lists few pods, because the controllers have counted the others. */
@@ -22,6 +22,8 @@ export interface ObservedWorkload extends WorkloadStatus {
   apiVersion?: string | undefined
   /** Undefined if `pods` is set already. */
   selector?: LabelSelector | undefined
+  /** With a selector, which may also match the pods of other workloads. */
+  owner?: { kind: string; name: string } | undefined
   /** Holdfast or kubeadm installs it. */
   isInstalled: boolean
   /** Its Helm release, as `NAMESPACE/NAME`. */
@@ -77,6 +79,7 @@ function ofController(kind: string, object: Deployment): [string, ObservedWorklo
       updated: status[isDaemonSet ? 'updatedNumberScheduled' : 'updatedReplicas'] ?? 0,
       isRollingOut: whyUnready({ ...(object as Workload), kind }) !== undefined,
       selector: spec?.selector,
+      owner: { kind, name },
       isInstalled:
         installedLabel in labels || (namespace === 'kube-system' && ['coredns', 'kube-proxy'].includes(name)),
       release: release && `${annotations['meta.helm.sh/release-namespace']}/${release}`,
@@ -136,19 +139,23 @@ async function readOtherWorkloads(api: Source): Promise<[string, ObservedWorkloa
 }
 
 /** Its pods, except those that are terminating. */
-export function readPods(api: Source, { namespace, uid, selector }: ObservedWorkload): Promise<Pod[]> {
+export function readPods(api: Source, { namespace, uid, selector, owner }: ObservedWorkload): Promise<Pod[]> {
   const query = selector ? `?labelSelector=${encodeURIComponent(selectorText(selector))}` : ''
-  const isOwn = ({ metadata }: Pod): boolean =>
-    !!selector || !!metadata?.ownerReferences?.some((owner) => owner.uid === uid)
+  function isOwn(pod: Pod): boolean {
+    if (!selector) return !!pod.metadata?.ownerReferences?.some((one) => one.uid === uid)
+    const { kind, name } = ownerOf(pod)
+    // A controller adopts the pods that have none.
+    return kind === 'Pod' || (kind === owner?.kind && name === owner.name)
+  }
   return collect(api, `/api/v1/namespaces/${namespace}/pods${query}`, (pod: Pod) =>
     isOwn(pod) && isActive(pod) ? [pod] : [],
   )
 }
 
-/** When the container last ended by itself. After a reboot, the runtime gives the reason `Unknown`. */
+/** When the container last ended by itself. The reason is unknown after a reboot, or if kubelet has removed it. */
 export function crashedAtMs({ state, lastState, restartCount }: ContainerStatus): number | undefined {
   const exit = state?.terminated?.exitCode ? state.terminated : restartCount > 0 && lastState?.terminated
-  return exit && exit.reason !== 'Unknown' ? Date.parse(exit.finishedAt ?? '') || 0 : undefined
+  return exit && !exit.reason?.endsWith('Unknown') ? Date.parse(exit.finishedAt ?? '') || 0 : undefined
 }
 
 export function statusOf(pod: Pod): PodStatus {

@@ -1,13 +1,15 @@
+import { messageOf } from '../../base/errors.ts'
 import type { Progress } from '../../base/events.ts'
 import { mapLimit } from '../../base/pool.ts'
-import type { Baseline } from '../../core/baseline/baseline.ts'
+import type { Baseline, Effect } from '../../core/baseline/baseline.ts'
 import { needsCanary, nextCanaryStep, type PlacedPod } from '../../core/baseline/canary.ts'
+import { shrinksCluster } from '../../core/baseline/effects.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { collect } from '../../kube/api/collect.ts'
 import { condition, isReady, type PersistentVolumeClaim, type Pod } from '../../kube/api/objects.ts'
-import { evict, toLeavingPod } from '../../kube/drain/pods.ts'
+import { evict, isAboutBudget, toLeavingPod } from '../../kube/drain/pods.ts'
 import { workloadKey } from '../../kube/scheduling/read.ts'
-import { replicaOf } from '../../kube/scheduling/replica.ts'
+import { ownerOf } from '../../kube/scheduling/replica.ts'
 import { maxConcurrentRequests } from '../../kube/smoke-test/pods.ts'
 import {
   isActive,
@@ -23,54 +25,50 @@ import type { Lagging } from './workloads.ts'
 const pollMs = 500
 
 /**
- * Moves one replica of each workload that has no other outside the `leaving` nodes, while everything that it depends on
+ * Moves one replica of each workload that has no other outside the nodes that the steps take, while everything that it depends on
  * still runs.
  * @returns the workloads whose replica has not come up in time
  */
-export type MoveCanaries = (
-  node: string,
-  leaving: readonly string[],
-  progress: Progress,
-) => Promise<Lagging[]>
+export type MoveCanaries = (node: string, effect: Effect, progress: Progress) => Promise<Lagging[]>
 
 export function openCanaries(context: GuardContext, baseline: Pick<Baseline, 'workloads'>): MoveCanaries {
   const { operation, withApi, timeoutMs } = context
   /** The workloads of the nodes that earlier steps have drained. */
   const drained = new Map<string, Set<string>>()
+  /** As `NODE WORKLOAD`. A drain calls again after an error of the API. */
+  const evicted = new Set<string>()
 
-  return async (node, leaving, progress) => {
+  return async (node, effect, progress) => {
+    const leaving = [...new Set([node, ...effect.takes])]
     const replicas = await withApi((api) => readReadyReplicas(api, leaving))
     const own = new Set(replicas.flatMap((one) => (one.node === node ? one.key : [])))
     const counts = Map.groupBy(replicas, ({ key }) => key)
-    const evicted = new Set<string>()
     let deadline = performance.now() + timeoutMs
 
     /** @returns the workload, if it still has to be waited for */
     async function advance(api: KubeApi, key: string, workload?: ObservedWorkload): Promise<Lagging[]> {
       const before = baseline.workloads[key]
       if (!before || !workload?.selector || !needsCanary(before, workload)) return []
-      const hasBegun = evicted.has(key)
+      const hasBegun = evicted.has(`${node} ${key}`)
       // Most workloads have replicas elsewhere, and their pods need not be listed.
       if (!hasBegun && workload.ready > (counts.get(key)?.length ?? 0)) return []
       const pods = await readPods(api, workload)
+      const hadOtherNode = [...drained].some(([other, keys]) => !leaving.includes(other) && keys.has(key))
       const step = nextCanaryStep(pods.map(toPlacedPod), workload.desired, {
         node,
         leaving,
         hasBegun,
-        hadOtherNode:
-          before.hasRegressed === true ||
-          [...drained].some(([other, keys]) => !leaving.includes(other) && keys.has(key)),
+        mustFit: (hadOtherNode || before.hasRegressed || shrinksCluster(effect)) && !pods.some(followsOthers),
         nowMs: Date.now(),
       })
       if (step === 'done') return []
       const canary = pods.findLast((pod) => pod.spec?.nodeName === node && isReady(pod))
       if (step === 'evict' && canary) {
-        const leavingPod = toLeavingPod(canary)
-        // The drain retries a refused eviction, and explains it.
-        if ((await sharesAttachment(api, canary, pods)) || (await evict(api, leavingPod))) return []
-        evicted.add(key)
+        if ((await sharesAttachment(api, canary, pods)) || !(await evictUnlessProtected(api, canary)))
+          return []
+        evicted.add(`${node} ${key}`)
         // A StatefulSet replaces a pod only once it has terminated.
-        const graceMs = key.includes('/StatefulSet/') ? leavingPod.graceMs : 0
+        const graceMs = key.includes('/StatefulSet/') ? toLeavingPod(canary).graceMs : 0
         deadline = Math.max(deadline, performance.now() + graceMs + timeoutMs)
       }
       const ready = pods.filter((pod) => isReady(pod) && leaving.includes(pod.spec?.nodeName ?? '')).length
@@ -105,7 +103,7 @@ async function readReadyReplicas(
 ): Promise<{ key: string; node: string }[]> {
   const found = await mapLimit(nodes, maxConcurrentRequests, (node) =>
     collect(api, `/api/v1/pods?fieldSelector=spec.nodeName%3D${node}`, (pod: Pod) => {
-      const { namespace, owner } = replicaOf(pod, new Map())
+      const [namespace = '', owner] = [pod.metadata?.namespace, ownerOf(pod)]
       const counts = isActive(pod) && isReady(pod) && ['Deployment', 'StatefulSet'].includes(owner.kind)
       return counts ? [{ key: workloadKey(namespace, owner), node }] : []
     }),
@@ -118,6 +116,17 @@ const toPlacedPod = (pod: Pod): PlacedPod => ({
   node: pod.spec?.nodeName,
   isUnschedulable: condition(pod, 'PodScheduled')?.status === 'False',
 })
+
+/** The pods beside which it has to run may not have moved yet. */
+const followsOthers = ({ spec }: Pod): boolean =>
+  !!spec?.affinity?.podAffinity?.requiredDuringSchedulingIgnoredDuringExecution?.length
+
+/** A PodDisruptionBudget that refuses this keeps the drain from evicting the replicas too. */
+const evictUnlessProtected = (api: KubeApi, pod: Pod): Promise<boolean> =>
+  evict(api, toLeavingPod(pod)).then(
+    () => true,
+    (error: unknown) => (isAboutBudget(messageOf(error)) ? false : Promise.reject(error)),
+  )
 
 const claimsOf = ({ spec }: Pod): string[] =>
   spec?.volumes?.flatMap((volume) => volume.persistentVolumeClaim?.claimName ?? []) ?? []

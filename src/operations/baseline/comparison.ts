@@ -19,7 +19,7 @@ import { openCanaries } from './canaries.ts'
 import type { GuardContext } from './context.ts'
 import type { NodeTester, TestRequest } from './nodes.ts'
 import type { Recorded } from './record.ts'
-import { maxNamed } from './regression.ts'
+import { maxNamed, withWayBack } from './regression.ts'
 import { openStopper } from './stop.ts'
 import { describeLag, type Lagging, openComparer } from './workloads.ts'
 
@@ -35,7 +35,7 @@ export interface Comparison extends Pick<Recorded, 'baseline' | 'unfinished'> {
   beforeDrain(node: string, progress: Progress): Promise<void>
   admits(node: string): Promise<boolean>
   test(nodes: readonly string[]): Promise<ReadonlyMap<string, NodeResult>>
-  abandon(): Promise<void>
+  abandon(error: HoldfastError): Promise<HoldfastError>
   finish(): Promise<void>
 }
 
@@ -154,7 +154,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
 
   async function awaitCanaries(steps: RunningSteps, node: string, progress: Progress): Promise<void> {
     const { effect, former, waiting } = steps
-    const lagging = await moveCanaries(node, [...new Set([node, ...effect.takes])], progress)
+    const lagging = await moveCanaries(node, effect, progress)
     if (lagging.length === 0) return void waiting.delete(node)
     // The application is known to work on these nodes, so its canary may have to return to one.
     for (const name of waiting) await withApi((api) => uncordon(api, name)).catch(() => {})
@@ -218,11 +218,13 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
       return results
     },
 
-    async abandon() {
+    async abandon(error) {
       // A wait for the cluster may have timed out before it came to test a new machine that has had time to start.
       if (tester.faulty().length === 0 && timeoutMs > shortTimeouts.startMs)
         await tester.until(baseline, { names: [], withNew: true }, noWait)
-      await holdSuspects()
+      const cordoned = await holdSuspects()
+      if (cordoned.length === 0) return error
+      return withWayBack(error, { cluster: context.cluster().name, step: baseline.lastStep, cordoned })
     },
 
     async finish() {
@@ -234,9 +236,9 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
         })
       for (const [how, found] of Map.groupBy(comparer.foreign, ([, how]) => how)) {
         const keys = found.map(([key]) => key)
-        warnOnce(
-          `Not compared, because something else ${how} it meanwhile: ${andList(truncated(keys, maxNamed))}`,
-        )
+        const why =
+          how === 'without a node' ? 'no node matches it any more' : `something else ${how} it meanwhile`
+        warnOnce(`Not compared, because ${why}: ${andList(truncated(keys, maxNamed))}`)
       }
       await withApi(deleteBaseline).catch((error: unknown) =>
         warnOnce(`The baseline was not deleted, so the next change is compared with it: ${messageOf(error)}`),

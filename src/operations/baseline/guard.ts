@@ -28,8 +28,11 @@ export interface Guard {
   admits(node: string): Promise<boolean>
   /** Tests these nodes and a peer once, for a caller that judges them itself. Nodes that are not Ready may be missing. */
   test(nodes: readonly string[]): Promise<ReadonlyMap<string, NodeResult>>
-  /** Call it when the cluster has not become ready. It cordons the changed nodes that fail their tests. */
-  abandon(): Promise<void>
+  /**
+   * Call it when the cluster has not become ready. It cordons the changed nodes that fail their tests.
+   * @returns the error, with those nodes and the way back
+   */
+  abandon(error: HoldfastError): Promise<HoldfastError>
   /**
    * Compares for the last time, and deletes the baseline. That also ends the unfinished change of an earlier run.
    * @throws HoldfastError `regression`, `cluster-incomplete`
@@ -107,7 +110,7 @@ export function openGuard(operation: Operation, change: Change): Guard {
     test: async (names) =>
       (await resume())?.test(names) ??
       (await tester.once({ nodes: {}, passed: {}, changed: [] }, { names })).results,
-    abandon: async () => comparison?.abandon(),
+    abandon: async (error) => (await comparison?.abandon(error)) ?? error,
     finish: async () => (await resume())?.finish(),
   }
 }

@@ -46,6 +46,19 @@ function wayBack(cluster: string, { action, takes }: LastStep): string {
   return `To go back, ${revert}, and run \`holdfast update cluster ${cluster} --yes\`.`
 }
 
+const stayCordoned = (nodes: readonly string[]): string =>
+  `${andList([...nodes])} ${nodes.length === 1 ? 'stays' : 'stay'} cordoned.`
+
+/** Adds to the error of a wait that these changed nodes have made fail. Pure. */
+export const withWayBack = (
+  error: HoldfastError,
+  { cluster, step, cordoned }: Pick<Regression, 'cluster' | 'step' | 'cordoned'>,
+): HoldfastError =>
+  new HoldfastError('cluster-incomplete', error.message, {
+    remedy: [stayCordoned(cordoned), error.remedy, step && wayBack(cluster, step)].filter(Boolean).join(' '),
+    cause: error,
+  })
+
 type Regressed = Pick<Regression, 'workloads' | 'others'>
 
 const workloadLines = ({ workloads, others }: Regressed): string[] => [
@@ -77,7 +90,7 @@ export function regressionError(found: Regression): HoldfastError {
   const override = first && failures.length === 0 ? `--accept-outage ${first.key}` : '--reset-baseline'
   const remedy = [
     undrained && `${undrained} was not drained, because the replica that moved first does not run elsewhere.`,
-    cordoned.length > 0 && `${andList(cordoned)} ${cordoned.length === 1 ? 'stays' : 'stay'} cordoned.`,
+    cordoned.length > 0 && stayCordoned(cordoned),
     // Neither of these commands has anything left to resume.
     isDone && ['rotate', 'remove-host'].includes(step?.action ?? '')
       ? `Fix the cause before the next change, or add ${override} to that.`

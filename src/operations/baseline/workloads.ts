@@ -36,7 +36,7 @@ export interface Explained {
 export interface WorkloadComparer {
   /**
    * Reads the workloads once.
-   * @param recovered those that have been fine since the last step. It adds to them, and they may flap afterwards
+   * @param recovered those that have been fine since the last step. It adds to them, and reads them only once more, after all have recovered
    */
   poll(
     api: KubeApi,
@@ -44,8 +44,8 @@ export interface WorkloadComparer {
     recovered: Set<string>,
     awaitsRollouts: boolean,
   ): Promise<Lagging[]>
-  /** The workloads that someone else has deleted or redeployed, as of the last poll. */
-  readonly foreign: Map<string, 'deleted' | 'redeployed'>
+  /** The workloads that someone else has deleted or redeployed, and DaemonSets that have no node left, as of the last poll. */
+  readonly foreign: Map<string, 'deleted' | 'redeployed' | 'without a node'>
   /** How many pods of Holdfast's own workloads have been updated so far. */
   updatedPods(): number
 }
@@ -58,47 +58,58 @@ export function openComparer(
   const versions = new Map([...seen].map(([key, { version }]) => [key, version]))
   const foreign: WorkloadComparer['foreign'] = new Map()
   const updated = new Map<string, number>()
+  const rechecked = new WeakSet<Set<string>>()
+
+  const readOnce: WorkloadComparer['poll'] = async (api, baseline, recovered, awaitsRollouts) => {
+    const observed = await read(api)
+    const open = Object.entries(baseline.workloads).filter(([key]) => !recovered.has(key))
+    const touched = open.flatMap(([key, { crashing }]) => {
+      const now = observed.get(key)
+      const isDue = now?.selector && (crashing || now.version !== versions.get(key))
+      return isDue && now.desired <= podLists.replicas ? [now] : []
+    })
+    await mapLimit(touched.slice(0, podLists.most), maxConcurrentRequests, async (one) => {
+      one.pods = (await readPods(api, one)).map(statusOf)
+    })
+    await mapLimit(open, maxConcurrentRequests, ([key, before]) => addMissingPods(api, observed, key, before))
+    const nowMs = Date.now()
+    return open.flatMap(([key, before]): Lagging[] => {
+      const workload = observed.get(key)
+      const verdict = compareWorkload(before, workload, { nowMs, awaitsRollouts })
+      const { state } = verdict
+      foreign.delete(key)
+      if (!workload) {
+        if (!before.isOwn) foreign.set(key, 'deleted')
+        return []
+      }
+      const { revision, desired, ready, isRollingOut, version } = workload
+      if (before.isOwn && revision !== before.revision)
+        updated.set(key, Math.max(updated.get(key) ?? 0, workload.updated))
+      if (state === 'redeployed') {
+        // Once someone else's rollout has succeeded, the next steps must not break it.
+        if (isRollingOut) foreign.set(key, state)
+        else baseline.workloads[key] = { ...before, revision, desired, ready }
+        return []
+      }
+      if (state !== 'fine') return [{ key, workload, verdict }]
+      if (key.includes('/DaemonSet/') && desired === 0 && before.ready > 0) foreign.set(key, 'without a node')
+      recovered.add(key)
+      versions.set(key, version)
+      return []
+    })
+  }
+
   return {
     foreign,
     updatedPods: () => [...updated.values()].reduce((sum, count) => sum + count, 0),
     async poll(api, baseline, recovered, awaitsRollouts) {
-      const observed = await read(api)
-      const open = Object.entries(baseline.workloads).filter(([key]) => !recovered.has(key))
-      const touched = open.flatMap(([key, { crashing }]) => {
-        const now = observed.get(key)
-        const isDue = now?.selector && (crashing || now.version !== versions.get(key))
-        return isDue && now.desired <= podLists.replicas ? [now] : []
-      })
-      await mapLimit(touched.slice(0, podLists.most), maxConcurrentRequests, async (one) => {
-        one.pods = (await readPods(api, one)).map(statusOf)
-      })
-      await mapLimit(open, maxConcurrentRequests, ([key, before]) =>
-        addMissingPods(api, observed, key, before),
-      )
-      const nowMs = Date.now()
-      return open.flatMap(([key, before]): Lagging[] => {
-        const workload = observed.get(key)
-        const verdict = compareWorkload(before, workload, { nowMs, awaitsRollouts })
-        const { state } = verdict
-        foreign.delete(key)
-        if (!workload) {
-          if (!before.isOwn) foreign.set(key, 'deleted')
-          return []
-        }
-        const { revision, desired, ready, isRollingOut, version } = workload
-        if (before.isOwn && revision !== before.revision)
-          updated.set(key, Math.max(updated.get(key) ?? 0, workload.updated))
-        if (state === 'redeployed') {
-          // Once someone else's rollout has succeeded, the next steps must not break it.
-          if (isRollingOut) foreign.set(key, state)
-          else baseline.workloads[key] = { ...before, revision, desired, ready }
-          return []
-        }
-        if (state !== 'fine') return [{ key, workload, verdict }]
-        recovered.add(key)
-        versions.set(key, version)
-        return []
-      })
+      const hasWaited = recovered.size > 0
+      const lagging = await readOnce(api, baseline, recovered, awaitsRollouts)
+      if (lagging.length > 0 || !hasWaited || rechecked.has(recovered)) return lagging
+      // A workload that was fine at first may have failed while others were awaited.
+      rechecked.add(recovered)
+      recovered.clear()
+      return readOnce(api, baseline, recovered, awaitsRollouts)
     },
   }
 }

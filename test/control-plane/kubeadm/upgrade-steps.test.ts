@@ -174,6 +174,16 @@ describe('on a node that Holdfast has installed', () => {
     expect([running(), runtime(), warnings]).toEqual([from, '2.3.7 2.3.7 2.3.7 2.3.7 1.4.4', []])
   })
 
+  test('a downgrade puts back the runtime that the node had with that version', async () => {
+    install('/assets/bin', to, '2.3.8', '1.4.5')
+    await upgrade()
+    write('/assets/bin/kubelet', kubelet(from))
+
+    await upgradeNodes(contextWith('downgrade', { cluster: { spec: { kubernetesVersion: from } } }), ['b'])
+
+    expect([running(), runtime()]).toEqual([from, '2.3.7 2.3.7 2.3.7 2.3.7 1.4.4'])
+  })
+
   test("a revert keeps containerd's new minor version, and says so", async () => {
     install('/assets/bin', to, '2.4.0', '1.4.5')
     await upgrade()

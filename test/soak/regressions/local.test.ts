@@ -8,6 +8,7 @@ import { readyPods } from '../../e2e/support/lived-in-workloads.ts'
 import { machinesOf } from '../../e2e/support/machines.ts'
 import { base } from '../../e2e/support/place.ts'
 import { loadProbe } from '../../e2e/support/probe.ts'
+import { eventually } from '../../e2e/support/wait.ts'
 import { amidOtherChanges, cordoned, driver, faults, licence, moveIn, watchingShop } from './applications.ts'
 
 const name = 'shop'
@@ -59,7 +60,10 @@ test.each(faults)(
     expect(stopped.err).toMatch(fault.says)
     expect([stopped.fewest, kept.length, held.length].map(Boolean)).toEqual([true, true, true])
     expect(held.filter((id) => before.includes(id))).toEqual([])
-    expect([reverted.code, await cordoned(target)]).toEqual([0, []])
+    expect(stopped.err).toMatch(/stays\s+cordoned.*To\s+go\s+back/s)
+    expect(reverted.code).toBe(0)
+    // The Node of a terminated machine is deleted a moment later.
+    await eventually('no node is cordoned', 30_000, async () => expect(await cordoned(target)).toEqual([]))
     for (const name of ['shop', 'till']) expect(await readyPods(target, name)).toHaveLength(2)
   },
 )

@@ -12,7 +12,7 @@ const programs = { runc: ['runc'], containerd: ['containerd-shim-runc-v2', 'ctr'
 
 export const runtimeBinaries: readonly string[] = Object.values(programs).flat()
 
-async function hasKeptRuntime(host: Host): Promise<boolean> {
+export async function hasKeptRuntime(host: Host): Promise<boolean> {
   const { stdout } = await host.run(['sh', '-c', '[ ! -d "$1" ] || echo yes', 'sh', folder])
   return stdout !== ''
 }

@@ -26,6 +26,7 @@ import { writeConfiguration } from './endpoint.ts'
 import { installAddons } from './install-addons.ts'
 import { keepingAddons, restoreAddons, setAddonImages } from './keep-addons.ts'
 import { forgetKeptKubelet, installKeptKubelet, keepKubelet, noteUpgradedConfig } from './kept-kubelet.ts'
+import { hasKeptRuntime, restoreRuntime } from './kept-runtime.ts'
 import { keepingPodsReady } from './kubelet.ts'
 import { untilBack, untilSteady } from './kubelet-return.ts'
 import { pullImagesOn, pullWithEtcdFallback } from './pull-images.ts'
@@ -257,8 +258,10 @@ async function upgradeKubelet(
   // Only a kubelet minor version upgrade may need new containers.
   const isDrained = minorOf(node.versions?.[0] ?? '') !== minorOf(version)
   if (isDrained) await drain(context, node.name)
+  const undoesUpgrade = context.goesBack && installation.keptKubelets.includes(version)
   const restart = async (): Promise<void> => {
-    if (installation.isOwn) await upgradeRuntime(context, host, version)
+    if (undoesUpgrade && (await hasKeptRuntime(host))) await restoreRuntime(context, host)
+    else if (installation.isOwn) await upgradeRuntime(context, host, version)
     if (installation.isOwn) await copyBinaries(context, host, version, ['kubelet'])
     else await installKubelet(context, host, installation, version)
     context.progress('restarting kubelet')
