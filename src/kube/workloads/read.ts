@@ -139,7 +139,7 @@ async function readOtherWorkloads(api: Source): Promise<[string, ObservedWorkloa
 }
 
 /** Its pods, except those that are terminating. */
-export function readPods(api: Source, { namespace, uid, selector, owner }: ObservedWorkload): Promise<Pod[]> {
+export async function readPods(api: Source, { namespace, uid, selector, owner }: ObservedWorkload): Promise<Pod[]> {
   const query = selector ? `?labelSelector=${encodeURIComponent(selectorText(selector))}` : ''
   function isOwn(pod: Pod): boolean {
     if (!selector) return !!pod.metadata?.ownerReferences?.some((one) => one.uid === uid)
@@ -147,9 +147,11 @@ export function readPods(api: Source, { namespace, uid, selector, owner }: Obser
     // A controller adopts the pods that have none.
     return kind === 'Pod' || (kind === owner?.kind && name === owner.name)
   }
-  return collect(api, `/api/v1/namespaces/${namespace}/pods${query}`, (pod: Pod) =>
-    isOwn(pod) && isActive(pod) ? [pod] : [],
+  const pods = await collect(api, `/api/v1/namespaces/${namespace}/pods${query}`, (pod: Pod) =>
+    isActive(pod) && (selector || isOwn(pod)) ? [pod] : [],
   )
+  // The name of an adopted ReplicaSet does not lead to its Deployment.
+  return pods.some(isOwn) ? pods.filter(isOwn) : pods
 }
 
 /** When the container last ended by itself. The reason is unknown after a reboot, or if kubelet has removed it. */

@@ -114,7 +114,7 @@ interface Wait {
 async function awaitWorkloads(context: GuardContext, baseline: Baseline, wait: Wait): Promise<void> {
   const { operation, withApi, warnOnce, timeoutMs } = context
   const { done, remedy, progress } = wait
-  const deadline = performance.now() + kubeletSync.withinMs + timeoutMs
+  let deadline = Number.POSITIVE_INFINITY
   const recovered = new Set<string>()
   const stranded = new Map<string, string[]>()
   let counted: Awaited<ReturnType<typeof countWorkloads>> = new Map()
@@ -158,6 +158,8 @@ async function awaitWorkloads(context: GuardContext, baseline: Baseline, wait: W
       throw new HoldfastError('cluster-incomplete', message, { remedy: `${check} ${remedy}` })
     })
     if (obstacle === undefined) break
+    // The kubelets' time to sync begins with the first poll, however slow that was.
+    deadline = Math.min(deadline, performance.now() + kubeletSync.withinMs + timeoutMs)
     progress(obstacle)
     // A large cluster's apiserver gets a longer break.
     await pause(operation, Math.max(pollMs, performance.now() - beganMs))
