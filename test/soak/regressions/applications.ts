@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { sandboxImage } from '../../../src/base/constants.ts'
 import { ensure, nodes, patch, type Target } from '../../e2e/support/client.ts'
-import { deployWebhook, registerWebhook } from '../../e2e/support/lived-in-webhook.ts'
-import { createNamespace, readyPods, untilReady } from '../../e2e/support/lived-in-workloads.ts'
+import { deployWebhook, registerWebhook, webhookName } from '../../e2e/support/lived-in-webhook.ts'
+import { readyPods, untilReady } from '../../e2e/support/lived-in-workloads.ts'
 
 /** For a cluster with two workers: applications that a change must keep, and others that must not stop it. */
 
@@ -86,7 +86,9 @@ const deploy = (target: Target, name: string, replicas: number, script: string, 
 const idle = '/bin/busybox sleep 100000'
 
 export async function moveIn(target: Target): Promise<void> {
-  for (const name of ['shop', 'till']) await createNamespace(target, name)
+  const labels = { 'pod-security.kubernetes.io/enforce': 'privileged' }
+  for (const name of ['shop', 'till', webhookName])
+    await ensure(target, '/api/v1/namespaces', { metadata: { name, labels } })
   const apart = [{ topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: { app: 'shop' } } }]
   await deploy(target, 'shop', 2, idle, {
     affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: apart } },

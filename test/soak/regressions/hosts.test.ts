@@ -6,7 +6,7 @@ import { readyPods } from '../../e2e/support/lived-in-workloads.ts'
 import { probeArchive } from '../../e2e/support/probe.ts'
 import { amidOtherChanges, cordoned, driver, faults, licence, moveIn, watchingShop } from './applications.ts'
 
-/** One master and two workers. */
+/** One master and two workers, without internet access. Holdfast's test pods have to meet restricted Pod Security. */
 const bed = hostBed('abc')
 const { start, run, host } = bed
 let target: Target
@@ -19,7 +19,11 @@ const patch = (hosts: string[], command: string, timeout: string) =>
 
 beforeAll(async () => {
   const hosts = bed.hosts.map(({ name, ssh }, at) => ({ name, role: at === 0 ? 'master' : 'node', ...ssh }))
-  const file = await bed.declare({ hosts, addons: { storage: false, metricsServer: false } })
+  const file = await bed.declare({
+    hosts,
+    podSecurity: 'restricted',
+    addons: { storage: false, metricsServer: false },
+  })
   await run(['create', '-f', file, '--accept-new-host-keys'])
   await run(['update', 'cluster', 'farm', '--yes'])
   await run(['validate', 'cluster', 'farm', '--quick', '--wait=2m'])
@@ -53,5 +57,6 @@ test('what others do meanwhile, and what was broken before, does not stop a harm
 
   console.log(said)
   expect([code, fewest]).toEqual([0, 1])
+  expect(said).not.toMatch(/does not pass before|inconclusive|cannot be tested/)
   expect(said).toMatch(/redeployed.*shop\/Deployment\/released/)
 })
