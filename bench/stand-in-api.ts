@@ -99,8 +99,9 @@ function answer({ pathname, searchParams }: URL, size: Size): object | undefined
   const [from, limit] = [Number(searchParams.get('continue')), Number(searchParams.get('limit'))]
   if (limit === 0) return pathname === '/metrics' ? {} : undefined
   const [, application] = /^app=app-(\d+)$/.exec(searchParams.get('labelSelector') ?? '') ?? []
+  // The first pods are the system's.
   const ofApplication = (_: unknown, replica: number) =>
-    pod(Number(application) + (replica * size.pods) / podsPerApplication, size)
+    pod(Number(application) + ((replica + 1) * size.pods) / podsPerApplication, size)
   if (application) return { metadata: {}, items: Array.from({ length: podsPerApplication }, ofApplication) }
   // Every pod belongs to a Deployment or a DaemonSet.
   if (pathname === '/api/v1/pods' && searchParams.get('labelSelector')?.startsWith('!pod-template-hash'))
