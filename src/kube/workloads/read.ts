@@ -139,7 +139,10 @@ async function readOtherWorkloads(api: Source): Promise<[string, ObservedWorkloa
 }
 
 /** Its pods, except those that are terminating. */
-export async function readPods(api: Source, { namespace, uid, selector, owner }: ObservedWorkload): Promise<Pod[]> {
+export async function readPods(
+  api: Source,
+  { namespace, uid, selector, owner }: ObservedWorkload,
+): Promise<Pod[]> {
   const query = selector ? `?labelSelector=${encodeURIComponent(selectorText(selector))}` : ''
   function isOwn(pod: Pod): boolean {
     if (!selector) return !!pod.metadata?.ownerReferences?.some((one) => one.uid === uid)
