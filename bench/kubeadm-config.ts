@@ -91,14 +91,14 @@ export function joinConfiguration(
 }
 
 /** A pod network local to each machine. It exists from the start, so kubeadm never waits for one. */
-export function podNetwork(subnet: string): string {
+export function podNetwork(subnet: string, ipMasq = true): string {
   return JSON.stringify({
     cniVersion: '1.0.0',
     name: 'bench',
     plugins: [
       {
         type: 'ptp',
-        ipMasq: true,
+        ipMasq,
         ipam: {
           type: 'host-local',
           ranges: [[{ subnet }]],

@@ -7,6 +7,7 @@ import {
 } from '../../../bench/kubeadm-config.ts'
 import { componentVersions } from '../../../src/assets/versions.ts'
 import { kubernetes } from '../../../src/base/constants.ts'
+import { succeeds } from '../../../src/base/errors.ts'
 import { cgroupVersion } from '../../../src/clouds/local/machine/cgroup.ts'
 import { routesFile } from './plain-host.ts'
 import type { TestHost } from './ssh-hosts.ts'
@@ -106,7 +107,9 @@ export async function addPodNetwork(master: TestHost, hosts: readonly TestHost[]
         .map((other) => `ip route replace ${ranges.get(other.name)} via ${other.address}\n`)
       await host.writeFile(routesFile, routes.join(''))
       await host.run(['sh', '-e', routesFile])
-      const network = podNetwork(ranges.get(name) ?? '')
+      // firewalld admits pods by their source address, which masquerading would replace on the way to another node.
+      const hasFirewalld = await succeeds(host.run(['systemctl', 'is-active', '--quiet', 'firewalld']))
+      const network = podNetwork(ranges.get(name) ?? '', !hasFirewalld)
       await host.writeFile('/etc/cni/net.d/10-pods.conflist', network, { mode: 0o644 })
     }),
   )
