@@ -89,6 +89,8 @@ export async function moveIn(target: Target): Promise<void> {
   const labels = { 'pod-security.kubernetes.io/enforce': 'privileged' }
   for (const name of ['shop', 'till', webhookName])
     await ensure(target, '/api/v1/namespaces', { metadata: { name, labels } })
+  // The webhook is tested with a pod there.
+  await patch(target, '/api/v1/namespaces/default', { metadata: { labels } })
   const apart = [{ topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: { app: 'shop' } } }]
   await deploy(target, 'shop', 2, idle, {
     affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: apart } },
