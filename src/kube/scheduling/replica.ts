@@ -119,6 +119,9 @@ export function ownerOf({ metadata }: Pod): Replica['owner'] {
     : { kind: owner.kind, name: owner.name }
 }
 
+export const claimsOf = ({ spec }: Pod): string[] =>
+  spec?.volumes?.flatMap((volume) => volume.persistentVolumeClaim?.claimName ?? []) ?? []
+
 /** Returns the entry, and computes it the first time. */
 export function cached<Key, Value>(cache: Map<Key, Value>, key: Key, compute: () => Value): Value {
   if (!cache.has(key)) cache.set(key, compute())
@@ -144,7 +147,7 @@ export function replicaOf(pod: Pod, shared: Map<string, unknown>): Replica {
     isReady: isReady(pod) && !metadata?.deletionTimestamp,
     isTerminating: !!metadata?.deletionTimestamp,
     accepts: metadata?.annotations?.[acceptAnnotation],
-    claims: share(spec?.volumes?.flatMap((one) => one.persistentVolumeClaim?.claimName ?? []) ?? []),
+    claims: share(claimsOf(pod)),
     rules: share(rulesOf(spec ?? {}, isPinned)),
   }
 }

@@ -9,7 +9,7 @@ import { collect } from '../../kube/api/collect.ts'
 import { condition, isReady, type PersistentVolumeClaim, type Pod } from '../../kube/api/objects.ts'
 import { evict, isAboutBudget, toLeavingPod } from '../../kube/drain/pods.ts'
 import { workloadKey } from '../../kube/scheduling/read.ts'
-import { ownerOf } from '../../kube/scheduling/replica.ts'
+import { claimsOf, ownerOf } from '../../kube/scheduling/replica.ts'
 import { maxConcurrentRequests } from '../../kube/smoke-test/pods.ts'
 import {
   isActive,
@@ -25,7 +25,7 @@ import type { Lagging } from './workloads.ts'
 const pollMs = 500
 
 /**
- * Moves one replica of each workload that has no other outside the nodes that the steps take, while everything that it depends on
+ * Moves one replica of each workload that runs only on the nodes being drained, while everything that it depends on
  * still runs.
  * @returns the workloads whose replica has not come up in time
  */
@@ -127,9 +127,6 @@ const evictUnlessProtected = (api: KubeApi, pod: Pod): Promise<boolean> =>
     () => true,
     (error: unknown) => (isAboutBudget(messageOf(error)) ? false : Promise.reject(error)),
   )
-
-const claimsOf = ({ spec }: Pod): string[] =>
-  spec?.volumes?.flatMap((volume) => volume.persistentVolumeClaim?.claimName ?? []) ?? []
 
 /** Replicas that share a volume which attaches to only one node have to move together. */
 async function sharesAttachment(api: KubeApi, canary: Pod, pods: readonly Pod[]): Promise<boolean> {

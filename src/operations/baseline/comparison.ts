@@ -13,13 +13,12 @@ import { KubeApiError } from '../../kube/api/api.ts'
 import { uncordon } from '../../kube/drain/cordon.ts'
 import { shortTimeouts } from '../../kube/smoke-test/smoke-test.ts'
 import { deleteBaseline } from '../../kube/workloads/stored-baseline.ts'
-import { andList, truncated } from '../../spec/nearest.ts'
 import { pause } from '../operation.ts'
 import { openCanaries } from './canaries.ts'
 import type { GuardContext } from './context.ts'
 import type { NodeTester, TestRequest } from './nodes.ts'
 import type { Recorded } from './record.ts'
-import { maxNamed, withWayBack } from './regression.ts'
+import { listed, withWayBack } from './regression.ts'
 import { openStopper } from './stop.ts'
 import { describeLag, type Lagging, openComparer } from './workloads.ts'
 
@@ -238,7 +237,7 @@ export function openComparison(context: GuardContext, tester: NodeTester, record
         const keys = found.map(([key]) => key)
         const why =
           how === 'without a node' ? 'no node matches it any more' : `something else ${how} it meanwhile`
-        warnOnce(`Not compared, because ${why}: ${andList(truncated(keys, maxNamed))}`)
+        warnOnce(`Not compared, because ${why}: ${listed(keys)}`)
       }
       await withApi(deleteBaseline).catch((error: unknown) =>
         warnOnce(`The baseline was not deleted, so the next change is compared with it: ${messageOf(error)}`),

@@ -3,11 +3,10 @@ import { type Baseline, resumedBaseline } from '../../core/baseline/baseline.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { readBaseline } from '../../kube/workloads/stored-baseline.ts'
 import { type Survey, surveyWorkloads } from '../../kube/workloads/survey.ts'
-import { andList, truncated } from '../../spec/nearest.ts'
 import { recordEvent } from '../events/record.ts'
 import { acceptsOutageOf, type Operation, pause } from '../operation.ts'
 import type { GuardContext } from './context.ts'
-import { maxNamed } from './regression.ts'
+import { listed } from './regression.ts'
 
 export interface Recorded extends Pick<Survey, 'observed' | 'unseen'> {
   baseline: Baseline
@@ -63,7 +62,6 @@ export async function announce(
   const { report, comparison: { acceptedOutages = [], resetsBaseline } = {} } = operation
   const { baseline, unfinished, observed, unseen } = recorded
   const note = (message: string): void => report({ type: 'note', message })
-  const listed = (keys: readonly string[]): string => andList(truncated(keys, maxNamed))
   if (unfinished)
     note(`An earlier change did not finish, so its baseline of ${unfinished.recordedAt} applies.`)
   const unwell = Object.entries(baseline.workloads).flatMap(([key, { ready, desired, crashing }]) =>

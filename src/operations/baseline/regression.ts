@@ -1,10 +1,12 @@
 import { HoldfastError } from '../../base/errors.ts'
 import type { LastStep, NodeTest } from '../../core/baseline/baseline.ts'
 import type { NodeFailure } from '../../core/baseline/compare.ts'
-import { andList, firstOf } from '../../spec/nearest.ts'
+import { andList, firstOf, truncated } from '../../spec/nearest.ts'
 import type { Explained } from './workloads.ts'
 
 export const maxNamed = 5
+
+export const listed = (names: readonly string[]): string => andList(truncated(names, maxNamed))
 
 const symptoms: Record<NodeTest, string> = {
   pods: 'do not start',

@@ -15,12 +15,11 @@ import {
   withConfirmedPods,
 } from '../../kube/workloads/confirmed.ts'
 import { surveyWorkloads } from '../../kube/workloads/survey.ts'
-import { andList, truncated } from '../../spec/nearest.ts'
 import { inUnits } from '../../state/store/heartbeats.ts'
 import { type Cluster, type Operation, pause } from '../operation.ts'
 import { contextOf, type GuardContext } from './context.ts'
 import { announce, baselineOf, type Recorded } from './record.ts'
-import { maxNamed, restoreRegression } from './regression.ts'
+import { listed, maxNamed, restoreRegression } from './regression.ts'
 import { describeLag, explain, type Lagging, openComparer } from './workloads.ts'
 
 const pollMs = 500
@@ -44,8 +43,6 @@ interface RecordedData extends Recorded {
   /** False if etcd has been compacted since the restore, so that `revision` is a later one. */
   isExact: boolean
 }
-
-const listed = (names: readonly string[]): string => andList(truncated(names, maxNamed))
 
 /** Only names what it does not check. */
 export const notCompared = ({ report }: Operation, reason: string): RestoreComparison => ({

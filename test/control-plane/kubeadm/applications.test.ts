@@ -147,7 +147,7 @@ describe('a drain', () => {
 
   test.each([
     ['replicas elsewhere', pods('web', 'bc'), []],
-    ['all replicas of a StatefulSet, one of which moves first', pods('web', 'bb', {}, 'StatefulSet'), []],
+    ['both replicas of a StatefulSet', pods('web', 'bb', {}, 'StatefulSet'), []],
     ['one replica', pods('web', 'b'), [/needs to start on another node: shop\/web$/]],
     [
       'a local volume',
