@@ -310,6 +310,22 @@ describe('a firewall', () => {
   })
 
   test.each([
+    ['nat', 'postrouting', 'masquerade', ['oifname lo accept']],
+    ['nat', 'postrouting', 'oifname "eth0" masquerade', []],
+    ['filter', 'input', 'ip daddr 127.0.0.0/8 drop', ['iifname lo accept']],
+  ])('with a %s chain in %s, "%s" may stop the host itself', (type, hook, rule, openings) => {
+    const text = `table ip a {\n\tchain b {\n\t\ttype ${type} hook ${hook} priority 0; policy accept;\n\t\t${rule}\n\t}\n}`
+
+    expect(blocked('nftables', text)).toMatchObject(
+      openings.map((one) => ({
+        isLocal: true,
+        isCertain: false,
+        opening: `nft insert rule ip a b ${one}`.split(' '),
+      })),
+    )
+  })
+
+  test.each([
     ['-p tcp -m tcp --dport 22 -j ACCEPT', 1],
     ['-p tcp -m multiport --dports 22,6000:7000 -j ACCEPT', 0],
     ['! -i eth1 -j ACCEPT', 0],

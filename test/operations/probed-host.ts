@@ -33,6 +33,8 @@ function outputOf(command: string, outputs: Record<string, string>): string {
       .filter(([path]) => path.startsWith(prefix))
       .map(([path, text]) => `${now - 900} ${Buffer.from(text).toString('base64')} ${path}`)
       .join('\n')
+  if (command.includes('date +%s'))
+    return [outputs['date +%s'], 0, outputs['/sys/fs/cgroup'], 0, ''].join('\0')
   if (command.startsWith('for f in /etc/kubernetes/manifests/*')) return printed('/etc/kubernetes/manifests/')
   const [, pod] = /\/var\/log\/pods\/\*_([\w-]+)-\*/.exec(command) ?? []
   if (pod) return printed(`/var/log/pods/kube-system_${pod}-`)

@@ -1,8 +1,18 @@
-import { changeOf } from './changes.ts'
+import { changedAgo, changeOf } from './changes.ts'
 import { hostOf } from './credentials.ts'
-import { editFix, restartCost, revertFix } from './edits.ts'
+import { editFix, restartCost, restarts, revertFix } from './edits.ts'
 import type { ExaminedHost, Listener } from './facts.ts'
-import { costs, type Fault, type Fix, nameOf, quoted, type Rule, restartKubelet, sudo } from './finding.ts'
+import {
+  costs,
+  type Fault,
+  type Fix,
+  nameOf,
+  quoted,
+  type Rule,
+  restartKubelet,
+  shellWord,
+  sudo,
+} from './finding.ts'
 import { componentsOf, isBroken, ownErrorOf, podOf } from './links.ts'
 import { type Link, placeOf, type Setting, settingOf } from './settings.ts'
 
@@ -110,39 +120,6 @@ const portsInUse: Rule = (host) =>
     ]
   })
 
-export function firewallFix({ otherUnits, blocks }: ExaminedHost, port: number): Fix {
-  const runs = (name: string): boolean =>
-    otherUnits.some((unit) => unit.name === name && unit.state === 'running')
-  const own = blocks.filter((block) => block.port === port)
-  const managed = runs('firewalld')
-    ? [[], ['--permanent']].map((flags) => sudo('firewall-cmd', ...flags, `--add-port=${port}/tcp`))
-    : runs('ufw') && !own.some(({ isLocal }) => isLocal)
-      ? [sudo('ufw', 'allow', `${port}/tcp`)]
-      : undefined
-  const found =
-    managed || !own[0] ? '' : ` The host has "${own[0].rule}". Change the file that loads it at boot too.`
-  return {
-    advice: `Allow TCP port ${port} between the nodes, in each firewall on the way.${found}`,
-    commands: managed ?? [...new Set(own.map(({ opening }) => sudo(...opening)))],
-    cost: `Every machine that can reach the host can then connect to port ${port}.`,
-  }
-}
-
-/** The host's own requests pass, so only its rules show this. */
-const closedApi: Rule = (host): Fault | undefined => {
-  const port = podOf(host, 'kube-apiserver')?.port
-  const block = host.blocks.find((one) => one.port === port && !one.isLocal)
-  if (!block || host.endpoint?.error || host.endpoint?.port !== port || host.isMachine) return undefined
-  return {
-    id: 'endpoint-blocked',
-    link: 'endpoint',
-    when: 'now',
-    problem: `the firewall on ${host.name} blocks port ${port} for all other machines`,
-    evidence: [`The API answers only on the host itself, because of "${block.rule}".`],
-    fix: firewallFix(host, block.port),
-  }
-}
-
 const etcdServers: Rule = (host): Fault | undefined => {
   const [servers, listens] = [
     settingOf(host, 'kube-apiserver', '--etcd-servers'),
@@ -158,7 +135,6 @@ const etcdServers: Rule = (host): Fault | undefined => {
     !(host.addresses.includes(address) || servers?.earlier)
   )
     return undefined
-  const problem = `kube-apiserver on ${host.name} cannot start: it`
   const isServed = served.some(
     (url) =>
       url.startsWith('https') === given.startsWith('https') &&
@@ -166,36 +142,52 @@ const etcdServers: Rule = (host): Fault | undefined => {
       (host.addresses.includes(address) || address === 'localhost') &&
       [address.replace('localhost', '127.0.0.1'), '0.0.0.0', '::', 'localhost'].includes(hostOf(url) ?? ''),
   )
-  if (!isServed) {
-    const { evidence, fix } = agreement(host, [servers, listens], served[0])
-    const where = `looks for etcd at ${given}`
-    return {
-      id: 'etcd-servers',
-      link: 'kube-apiserver',
-      when: 'start',
-      problem: `${problem} ${where}`,
-      evidence: [`etcd listens at ${served[0]}.`, ...evidence],
-      fix,
-    }
-  }
-  const { etcdError } = host.apiserver ?? {}
-  if (
-    !etcdError ||
-    host.downDevices?.some(({ addresses }) => addresses.includes(address)) ||
-    !podOf(host, 'etcd')?.isRunning ||
-    !isBroken(host, 'kube-apiserver')
-  )
-    return undefined
-  const fix = firewallFix(host, portIn(given))
+  if (isServed) return undefined
+  const { evidence, fix } = agreement(host, [servers, listens], served[0])
   return {
-    id: 'etcd-unreachable',
+    id: 'etcd-servers',
     link: 'kube-apiserver',
-    when: 'now',
-    problem: `${problem} cannot connect to etcd at ${given}${host.blocks.some(({ port }) => port === portIn(given)) ? ', because the firewall blocks it' : ''}`,
-    evidence: [`etcd listens there, and a connection from the host gives: ${etcdError}`],
-    fix: { ...fix, commands: fix.commands.length > 0 ? [...fix.commands, restartKubelet] : [] },
+    when: 'start',
+    problem: `kube-apiserver on ${host.name} cannot start: it looks for etcd at ${given}`,
+    evidence: [`etcd listens at ${served[0]}.`, ...evidence],
+    fix,
   }
 }
+
+/** A pod in the host's network looks a name up in /etc/hosts, and then in DNS. */
+const names: Rule = (host) =>
+  host.settings.flatMap((setting): Fault[] => {
+    const all = setting.key.startsWith('--') ? (setting.value?.split(',').map(hostOf) ?? []) : []
+    const [name] = all
+    if (!name || !all.every((one) => one && host.unresolved?.includes(one))) return []
+    const address =
+      name === 'localhost'
+        ? '127.0.0.1'
+        : [host.name, host.hostname].includes(name) && host.apiserver?.advertiseAddress
+    return [
+      {
+        id: 'name-unresolved',
+        link: setting.consumer,
+        when: 'start',
+        path: name,
+        problem: `${setting.consumer} on ${host.name} cannot work: it cannot resolve ${name}`,
+        evidence: [
+          `${placeOf(setting)} names it, but neither /etc/hosts nor DNS has it.`,
+          ...changedAgo(host, '/etc/hosts'),
+        ],
+        fix: {
+          advice: 'Add it to /etc/hosts or to DNS.',
+          commands: address
+            ? [
+                `echo ${shellWord(`${address} ${name}`)} | sudo tee -a /etc/hosts`,
+                ...restarts(host, [setting.consumer]),
+              ]
+            : [],
+          cost: restartCost(host, [setting.consumer]),
+        },
+      },
+    ]
+  })
 
 /** The kubelet kills a container whose probe cannot succeed, after minutes in which it works. */
 const probes: Rule = (host) =>
@@ -278,11 +270,4 @@ const runtimeSocket: Rule = (host): Fault | undefined => {
   }
 }
 
-export const addressRules: Rule[] = [
-  runtimeSocket,
-  listenAddresses,
-  portsInUse,
-  etcdServers,
-  probes,
-  closedApi,
-]
+export const addressRules: Rule[] = [runtimeSocket, listenAddresses, portsInUse, names, etcdServers, probes]

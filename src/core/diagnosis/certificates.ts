@@ -115,6 +115,7 @@ const authorities: Rule = (host, facts) => {
   if (!found) return undefined
   return {
     id: 'ca-expired',
+    outlastsBoot: true,
     link: 'host',
     when: 'now',
     problem: `a CA on ${host.name} has expired`,
@@ -143,6 +144,7 @@ const ofControlPlane: Rule = (host, facts) => {
   return {
     id: hasExpired ? 'certificates-expired' : 'certificates-not-yet-valid',
     link: isOnlyAdmin ? 'endpoint' : 'host',
+    outlastsBoot: !isOnlyAdmin,
     when: 'now',
     problem: `certificates on ${host.name} ${hasExpired ? 'have expired' : 'are not valid yet'}`,
     evidence,
@@ -192,6 +194,7 @@ const ofKubelet: Rule = (host, facts): Fault | undefined => {
   if (!found) return undefined
   return {
     id: 'kubelet-certificate',
+    outlastsBoot: true,
     link: 'kubelet',
     when: 'now',
     problem: `the kubelet on ${host.name} cannot start: its client certificate ${found.hasExpired ? 'has expired' : 'is not valid yet'}`,

@@ -13,6 +13,24 @@ const windowOf = ({ history }: ExaminedHost): number => history?.lastStartSecond
 export const isRecent = (host: ExaminedHost, path: string): boolean =>
   (fileAt(host, path)?.ageSeconds ?? Number.POSITIVE_INFINITY) < windowOf(host)
 
+/** Within this time, the boot itself may have written a file, such as resolv.conf. */
+const bootSeconds = 60
+
+/** The files that these settings name, if someone has changed them. Credentials have checks of their own. */
+export function changedTargets(host: ExaminedHost, settings: readonly Setting[]): string[] {
+  const paths = settings.flatMap(({ kind, path }) =>
+    (kind === 'file' || kind === 'document') && path ? path : [],
+  )
+  return [...new Set(paths)].filter((path) => {
+    const afterBoot = host.uptimeSeconds - (fileAt(host, path)?.ageSeconds ?? 0)
+    return (
+      host.history?.lastStartSeconds !== undefined &&
+      isRecent(host, path) &&
+      (afterBoot < 0 || afterBoot > bootSeconds)
+    )
+  })
+}
+
 export function changeOf({ key, value, earlier }: Setting): string {
   const shown = (one: string | null | undefined): string =>
     one === null ? 'not set' : (one ?? 'a value that is not shown')

@@ -6,6 +6,7 @@ import { endpointRules } from './endpoint.ts'
 import { type DataState, dataStateOf, etcdRules } from './etcd.ts'
 import type { ExaminedHost, Facts } from './facts.ts'
 import { ago, costs, type Fault, type Fix, quoted, type Rule, sudo, withHoldfast } from './finding.ts'
+import { firewallRules } from './firewall.ts'
 import { hostRules } from './host.ts'
 import {
   dependenciesOf,
@@ -23,10 +24,11 @@ import { podRules } from './pods.ts'
 import { referenceFaults } from './references.ts'
 import { serviceRules } from './services.ts'
 import { type Link, links } from './settings.ts'
+import { unitRules } from './units.ts'
 
 /** Decides why a cluster is down, and what its next reboot would break. Pure. */
 
-export interface Finding extends Omit<Fault, 'when' | 'path'> {
+export interface Finding extends Omit<Fault, 'when' | 'path' | 'outlastsBoot'> {
   host: string
 }
 
@@ -50,9 +52,11 @@ const rules: Rule[] = [
   ...certificateRules,
   referenceFaults,
   ...serviceRules,
+  ...unitRules,
   refusals,
   ...podRules,
   ...addressRules,
+  ...firewallRules,
   encryptionKeys,
   ...etcdRules,
   ...endpointRules,
@@ -143,8 +147,8 @@ function distinct(host: ExaminedHost, faults: readonly Fault[]): Fault[] {
   return faults.filter((fault) => (ranked.find((other) => isSame(fault, other)) ?? fault) === fault)
 }
 
-const findingOf = (host: ExaminedHost, { when: _, path: __, ...fault }: Fault): Finding => ({
-  ...fault,
+const findingOf = (host: ExaminedHost, { id, link, problem, evidence, fix }: Fault): Finding => ({
+  ...{ id, link, problem, evidence, fix },
   host: host.name,
 })
 
@@ -261,4 +265,6 @@ export function diagnose(facts: Facts): Diagnosis {
 
 /** What would keep this host from working after a reboot, whether or not it works now. */
 export const bootFindings = (host: ExaminedHost, facts: Facts): Finding[] =>
-  faultsOn(host, facts).flatMap((fault) => (fault.when === 'now' ? [] : findingOf(host, fault)))
+  faultsOn(host, facts).flatMap((fault) =>
+    fault.when === 'now' && !fault.outlastsBoot ? [] : findingOf(host, fault),
+  )

@@ -1,5 +1,5 @@
 import { andList, nearest } from '../../spec/nearest.ts'
-import type { ExaminedHost } from './facts.ts'
+import type { ExaminedHost, History } from './facts.ts'
 import {
   edit,
   type Fix,
@@ -113,9 +113,16 @@ export function clear(host: ExaminedHost, path: string): string[] {
 export const isDataPath = ({ consumer, key }: Setting): boolean =>
   consumer === 'etcd' && /^--(data|wal)-dir$|^volumes?(Mounts)?\..*(data|wal).*[pP]ath$/.test(key)
 
+/** Leftovers of earlier restores lie around for years, so they count only while etcd's own data is in doubt. */
+export function otherDataFolders({ etcd, pods, history }: ExaminedHost): History['dataFolders'] {
+  const hasManifest = pods.some(({ component, manifestError }) => component === 'etcd' && !manifestError)
+  const hasData = etcd?.hasDatabase && etcd.hasLog && !etcd.emptySign && hasManifest
+  return hasData ? [] : (history?.dataFolders ?? [])
+}
+
 /** Going back must not lead etcd away from its data, or to a directory that has none. */
-function losesData({ history }: ExaminedHost, setting: Setting): boolean {
-  const found = history?.dataFolders ?? []
+function losesData(host: ExaminedHost, setting: Setting): boolean {
+  const found = otherDataFolders(host)
   const isHostPath = setting.key.startsWith('volumes.') || setting.key.startsWith('--')
   return (
     isDataPath(setting) &&

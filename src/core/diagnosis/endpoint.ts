@@ -1,9 +1,9 @@
 import { andList } from '../../spec/nearest.ts'
-import { firewallFix } from './addresses.ts'
 import { changedAgo, changeOf, isRecent } from './changes.ts'
 import { changedSettings, editFix, revertFix } from './edits.ts'
 import type { Endpoint, ExaminedHost, Facts } from './facts.ts'
 import { costs, edit, type Fault, type Fix, quoted, type Rule, replace, shellWord, sudo } from './finding.ts'
+import { firewallFix } from './firewall.ts'
 import { hostAt, podOf, servesApi } from './links.ts'
 import { settingOf } from './settings.ts'
 

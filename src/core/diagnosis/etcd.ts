@@ -1,8 +1,7 @@
 import { andList, counted } from '../../spec/nearest.ts'
 import { majority } from '../quorum/majority.ts'
-import { firewallFix } from './addresses.ts'
 import { changeOf } from './changes.ts'
-import { changedSettings, clear, editFix, isDataPath, revertFix } from './edits.ts'
+import { changedSettings, clear, editFix, isDataPath, otherDataFolders, revertFix } from './edits.ts'
 import type { ExaminedHost, Facts } from './facts.ts'
 import {
   ago,
@@ -18,6 +17,7 @@ import {
   sudo,
   withHoldfast,
 } from './finding.ts'
+import { firewallFix } from './firewall.ts'
 import { isFull } from './host.ts'
 import { hostAt, isBroken, podOf } from './links.ts'
 import { fileAt, settingOf } from './settings.ts'
@@ -57,7 +57,7 @@ const rejoinCost = 'Nothing is lost, because the other members have every write.
 /** A lone member that lacks its data may have it elsewhere, after its directory was moved or its manifest edited. */
 function otherDataFix(host: ExaminedHost): Fix | undefined {
   const { folder = '' } = host.etcd ?? {}
-  const [found, ...more] = host.history?.dataFolders ?? []
+  const [found, ...more] = otherDataFolders(host)
   if (!found || more.length > 0 || !isAlone(host) || !podOf(host, 'etcd')) return undefined
   const cost = `The cluster continues from its state of ${ago(found.ageSeconds)}. ${folder} is kept.`
   const setting = [

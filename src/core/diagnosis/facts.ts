@@ -37,6 +37,8 @@ export interface ExaminedHost {
   uptimeSeconds: number
   cgroupVersion: 1 | 2
   addresses: string[]
+  /** The names in the manifests' URLs that certainly do not resolve. */
+  unresolved?: string[] | undefined
   downDevices?: { device: string; addresses: string[] }[] | undefined
   /** The interface with the default route. */
   device?: string | undefined
@@ -54,7 +56,7 @@ export interface ExaminedHost {
   settings: Setting[]
   /** The files that those settings or an error name, and the copies of any that is unusable. */
   paths: HostFile[]
-  /** The units that the kubelet and the runtime require or wait for. */
+  /** The units that the kubelet and the runtime require. */
   neededUnits: Unit[]
   /** Only if something fails. */
   history?: History | undefined
@@ -100,13 +102,15 @@ export interface History {
   dataFolders: { path: string; ageSeconds: number }[]
 }
 
-/** A rule or a policy of the host's firewall that certainly stops new connections to a port. */
+/** A rule or a policy of the host's firewall that stops or rewrites new connections to a port. */
 export interface Block {
   port: number
   /** It stops the host's own connections. Otherwise it stops those of all other machines. */
   isLocal: boolean
+  /** Otherwise it has a condition that Holdfast cannot evaluate, or it rewrites addresses. */
+  isCertain: boolean
   rule: string
-  /** The command that accepts the port in that chain. */
+  /** The command that lets those connections pass that chain. */
   opening: string[]
 }
 

@@ -31,6 +31,8 @@ export interface Fault {
    * link is down, and otherwise waits for the next reboot.
    */
   when: 'now' | 'start' | 'boot'
+  /** For a fault of `now`: it is still there after a reboot. */
+  outlastsBoot?: boolean | undefined
   /** The file that is at fault. */
   path?: string | undefined
   /** Completes "The API is down because …". */

@@ -1,5 +1,5 @@
 import { masterManifests } from '../plan/host-node.ts'
-import type { ExaminedHost, Facts, Pod } from './facts.ts'
+import type { ExaminedHost, Facts, Kubelet, Pod } from './facts.ts'
 import { type Component, isComponent, type Link } from './settings.ts'
 
 /** The chain from boot to a serving API: which links work, regardless of why. Only a request proves that one does. */
@@ -111,6 +111,10 @@ export function isApiUp({ hosts }: Facts): boolean {
     ? errors.includes('')
     : hosts.some((host) => host.role === 'master' && !isBroken(host, 'kube-apiserver'))
 }
+
+/** The kubelet rejects every manifest if its node's name cannot be part of a pod's. */
+export const isAboutNodeName = ({ name, manifestError }: Pod, { nodeName }: Kubelet): boolean =>
+  !!manifestError?.includes(`Invalid value: ${name}-${nodeName}`)
 
 /** What a link itself says about its failure. Empty if it says nothing. */
 export function ownErrorOf(host: ExaminedHost, link: Link): string {

@@ -1,32 +1,12 @@
 import { andList, nearest, truncated } from '../../spec/nearest.ts'
-import { changedAgo, changeOf, isRecent } from './changes.ts'
+import { changedAgo, changedTargets, changeOf, isRecent } from './changes.ts'
 import { type Change, clear, editFix, isGuard, restartCost, restarts, revertFix } from './edits.ts'
 import type { ExaminedHost } from './facts.ts'
-import {
-  costs,
-  edit,
-  type Fault,
-  type Fix,
-  into,
-  moveAside,
-  nameOf,
-  printLines,
-  quoted,
-  type Rule,
-  sudo,
-} from './finding.ts'
-import { ownErrorOf } from './links.ts'
-import {
-  fileAt,
-  folderOf,
-  isComponent,
-  type Link,
-  newestFirst,
-  placeOf,
-  type Setting,
-  settingOf,
-} from './settings.ts'
-import { itemsOf, namesItem, namesKey, type Trace, trace } from './trace.ts'
+import { type Fault, type Fix, inOrder, nameOf, quoted, type Rule, sudo } from './finding.ts'
+import { type Cause, knownErrors } from './known-errors.ts'
+import { ownErrorOf, podOf } from './links.ts'
+import { isComponent, type Link, newestFirst, placeOf, type Setting } from './settings.ts'
+import { itemsOf, namesItem, namesKey, settingsBehind, type Trace, trace } from './trace.ts'
 import { isSafeRevert, upgradeOf } from './versions.ts'
 
 /** When a link refuses to start, its own error is the cause. If it says nothing, what has changed is the suspect. */
@@ -98,8 +78,6 @@ function idOf({ consumer, key, syntax }: Setting): string {
   return `${consumer}-${syntax === 'unit' ? 'unit' : consumer === 'kubelet' && key.startsWith('--') ? 'flag' : 'config'}`
 }
 
-type Cause = Pick<Fault, 'id' | 'fix' | 'evidence' | 'path'> & { why: string }
-
 function ofSettings(
   host: ExaminedHost,
   link: Link,
@@ -129,168 +107,43 @@ function ofSettings(
   }
 }
 
-/** containerd runs without a file, with defaults that a node may not work with. */
-function withoutConfig(host: ExaminedHost, why: string): Cause {
-  const file = host.runtime.configFile ?? ''
+const maxChangedFiles = 3
+
+/** No setting has changed or is named. The error itself is the cause, and the suspects are the files that have changed. */
+function untraced(host: ExaminedHost, link: Link, error: string): Cause | undefined {
+  const all = changedTargets(host, settingsBehind(host, link))
+  const named = all.filter((path) => error.includes(path))
+  const changed = named.length > 0 ? named : all.length <= maxChangedFiles ? all : []
+  const [path] = changed
+  const said = isAboutOthers(error) ? '' : error.replace(/\.$/, '')
+  if (!said && !path) return undefined
   const [copy] = host.paths
-    .filter(({ copyOf, sizeBytes }) => copyOf === file && sizeBytes)
+    .filter(({ copyOf, error: flaw }) => changed.length === 1 && copyOf === path && !flaw)
     .toSorted(newestFirst)
-  const aside = fileAt(host, file)?.sizeBytes ? clear(host, file) : []
-  const commands = [...aside, ...(copy ? [sudo('cp', '-p', copy.path, file)] : [])]
+  const suspects =
+    changed.length > 0 ? `${andList(changed)}, which changed since the last start` : 'what the error names'
   return {
-    id: 'runtime-config',
-    why,
-    evidence: changedAgo(host, file),
+    id: said ? 'crash' : 'setting-changed',
+    why:
+      said.length > 200
+        ? `…${said.slice(-200)}`
+        : said || `the only change that Holdfast has found is in ${andList(changed)}`,
+    evidence: changed.flatMap((one) => changedAgo(host, one)),
     fix: {
       advice: copy
-        ? `Use ${copy.path}.`
-        : `Copy it from another node or a backup.${aside.length > 0 ? ' Until then, run with the defaults.' : ''}`,
-      commands: commands.length > 0 ? [...commands, ...restarts(host, ['runtime'])] : [],
-      cost: `Settings that only that file had, such as registry mirrors, are lost. ${restartCost(host, ['runtime'])}`,
-    },
-  }
-}
-
-function ofLostConfig(host: ExaminedHost, link: Link): Cause | undefined {
-  const file = fileAt(host, host.runtime.configFile)
-  if (!file || (file.type === 'file' && file.sizeBytes) || (link !== 'sandbox' && link !== 'runtime'))
-    return undefined
-  const isMissing = file.type === 'missing'
-  return isRecent(host, isMissing ? folderOf(file.path) : file.path)
-    ? withoutConfig(
-        host,
-        `${file.path} has ${isMissing ? 'been removed' : file.type === 'file' ? 'become empty' : 'become a directory'}, so containerd lacks its settings`,
-      )
-    : undefined
-}
-
-/** A parser that names a line of its file. containerd 2 and 1.x. */
-function ofLine(host: ExaminedHost, link: Link, error: string): Cause | undefined {
-  const [line] = /\brow (\d+)|\((\d+), \d+\)/.exec(error)?.slice(1).filter(Boolean) ?? []
-  const file = host.runtime.configFile
-  if (link !== 'runtime' || !line || !file) return undefined
-  if (!host.settings.some((one) => one.file === file && one.line))
-    return withoutConfig(host, `${file} is not TOML`)
-  return {
-    id: 'runtime-config',
-    why: `line ${line} of ${file} is invalid`,
-    evidence: changedAgo(host, file),
-    fix: {
-      advice: 'Correct the line, or comment it out.',
-      commands: [...edit(file, `${line}s/^#*/#/`), ...restarts(host, [link])],
-      cost: `Whatever the line is meant to do does not apply. ${restartCost(host, [link])}`,
-    },
-  }
-}
-
-/** The kubelet and containerd rebuild these from the pods that they find. */
-function ofState(host: ExaminedHost, link: Link, error: string): Cause | undefined {
-  const root = settingOf(host, 'kubelet', '--root-dir')?.path ?? '/var/lib/kubelet'
-  const isState = (path: string): boolean => path.startsWith(`${root}/`) && /_(state|checkpoint)$/.test(path)
-  const file = host.paths.find(
-    ({ path, type }) => type !== 'missing' && isState(path) && error.includes(path.replace(/.*\//, '')),
-  )
-  return (
-    file && {
-      id: 'state-unusable',
-      path: file.path,
-      why: `it cannot use its checkpoint ${file.path}`,
-      evidence: [],
-      fix: {
-        advice: 'Move it aside. The kubelet writes a new one.',
-        commands: [moveAside(file.path), ...restarts(host, [link])],
-        cost: 'Pods that have their own CPUs, memory or devices may have to be restarted to get them again.',
-      },
-    }
-  )
-}
-
-/** containerd unpacks an image again once it has forgotten its layers. A layer goes only after those on top of it. */
-function ofLayers(host: ExaminedHost, _: Link, error: string): Cause | undefined {
-  const [, folder, snapshotter] =
-    /(\/\S*\.snapshotter\.v1\.(\w+)\/snapshots)\/\S*: no such file/.exec(error) ?? []
-  if (!folder) return undefined
-  const snapshots = `ctr --namespace=k8s.io snapshots --snapshotter=${snapshotter}`
-  const forget = `for pass in $(seq 30); do ${snapshots} list | awk 'NR > 1 { print $1 }' | xargs -r -n1 ${snapshots} remove 2>/dev/null && break; done`
-  const isIdle = !host.pods.some(({ isRunning }) => isRunning)
-  return {
-    id: 'runtime-data',
-    why: `unpacked layers in ${folder} are missing, but containerd still lists them`,
-    evidence: [],
-    fix: {
-      advice: `${isIdle ? 'Remove' : 'Reboot, and then remove'} containerd's snapshots, so that it unpacks its images again.`,
-      commands: isIdle
-        ? [
-            sudo('systemctl', 'stop', 'kubelet'),
-            sudo('mkdir', '-p', '-m', '700', folder),
-            sudo('sh', '-c', forget),
-            ...restarts(host, ['runtime']),
-          ]
-        : [],
-      cost: 'Every container on this host loses the files that it wrote outside its volumes. With discard_unpacked_layers, the images must be pulled again.',
-    },
-  }
-}
-
-/** What an error demands of the kernel. */
-function ofKernel(host: ExaminedHost, link: Link, error: string): Cause | undefined {
-  const stated = [...error.matchAll(/kernel flag: ([\w/]+), expected value: (\d+)/g)].map(
-    ([, name = '', value]) => `${name.replaceAll('/', '.')}=${value}`,
-  )
-  const wanted = /inotify.*(too many open files|no space left)/i.test(error)
-    ? ['fs.inotify.max_user_instances=8192', 'fs.inotify.max_user_watches=1048576']
-    : stated
-  if (
-    wanted.length === 0 ||
-    trace(host, link, error).suspects.some(({ earlier, key }) => earlier || key === 'LimitNOFILE')
-  )
-    return undefined
-  const file = '/etc/sysctl.d/99-kubelet-fix.conf'
-  return {
-    id: 'kernel-setting',
-    why: `it needs other values for ${andList(wanted.map((one) => one.replace(/=.*/, '')))}`,
-    evidence: [],
-    fix: {
-      advice: 'Set them, now and for each boot.',
-      commands: [
-        into(file, printLines(wanted), '644'),
-        sudo('sysctl', '-p', file),
-        ...restarts(host, [link]),
-      ],
-      cost: `They apply to the whole host. ${restartCost(host, [link])}`,
-    },
-  }
-}
-
-function ofCgroups(host: ExaminedHost, link: Link, error: string): Cause | undefined {
-  const file = host.kubelet.configFile
-  if (link !== 'kubelet' || !/cgroup v1/.test(error) || !file) return undefined
-  return {
-    id: 'kubelet-config',
-    why: `the host has cgroup v1, and failCgroupV1 in ${file} is not false`,
-    evidence: [],
-    fix: {
-      advice: 'Allow cgroup v1 for now, and later boot the host with systemd.unified_cgroup_hierarchy=1.',
-      commands: [...edit(file, '$a failCgroupV1: false', '/^failCgroupV1:/d'), ...restarts(host, [link])],
-      cost: costs.services,
-    },
-  }
-}
-
-/** An error that names a file, or nothing that Holdfast can find. */
-function untraced(host: ExaminedHost, link: Link, error: string): Cause | undefined {
-  if (!error || isAboutOthers(error)) return undefined
-  const file = host.paths.find(
-    ({ path, type }) => type === 'file' && isRecent(host, path) && error.includes(path),
-  )
-  return {
-    id: 'crash',
-    why: error.length > 200 ? `…${error.slice(-200)}` : error.replace(/\.$/, ''),
-    evidence: file ? changedAgo(host, file.path) : [],
-    fix: {
-      advice: 'Correct what the error names, and restart the kubelet.',
-      commands: [],
-      cost: restartCost(host, [link]),
+        ? `Correct ${path}, or go back to ${copy.path}.`
+        : `Correct ${suspects}, and restart the kubelet.`,
+      commands:
+        copy && path
+          ? [
+              ...clear(host, path),
+              inOrder([
+                sudo('cp', '-p', copy.path, path),
+                ...restarts(host, [link === 'sandbox' ? 'kubelet' : link]),
+              ]),
+            ]
+          : [],
+      cost: `${copy ? 'The change is kept only in the file that is moved aside. ' : ''}${restartCost(host, [link])}`,
     },
   }
 }
@@ -314,25 +167,26 @@ function faultOf(
 }
 
 function causeOf(host: ExaminedHost, link: Link, error: string): Cause | undefined {
-  for (const explain of [
-    ofLine,
-    ofState,
-    ofLayers,
-    ofCgroups,
-    ofKernel,
-    ofLostConfig,
-    ofSettings,
-    untraced,
-  ]) {
+  for (const explain of [...knownErrors, ofSettings, untraced]) {
     const cause = explain(host, link, error)
     if (cause) return cause
   }
   return undefined
 }
 
+/** An apiserver that etcd turns away only says that it has timed out. etcd's answer is earlier in its log. */
+const refusalOf = (host: ExaminedHost, link: Link): string | undefined =>
+  link === 'kube-apiserver' && isAboutOthers(ownErrorOf(host, link) || 'timeout')
+    ? podOf(host, link)
+        ?.errors.findLast((one) =>
+          /etcdserver: (?!request timed|leader changed|no leader|mvcc: required)/.test(one),
+        )
+        ?.match(/etcdserver: [\w :]+/)?.[0]
+    : undefined
+
 /** For a link that fails although all that it depends on works. */
 export function ownFault(host: ExaminedHost, link: Link): Fault | undefined {
-  const error = ownErrorOf(host, link)
+  const error = refusalOf(host, link) ?? ownErrorOf(host, link)
   const own = causeOf(host, link, isAboutOthers(error) ? '' : error)
   if (own) return faultOf(host, link, error, 'now', own)
   // A link that answers its own health check may still refuse its client.

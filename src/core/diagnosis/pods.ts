@@ -1,6 +1,14 @@
 import { andList } from '../../spec/nearest.ts'
 import { changedAgo, changeOf, isRecent } from './changes.ts'
-import { changedSettings, clear, editFix, restartCost, revertFix, servedManifestFix } from './edits.ts'
+import {
+  changedSettings,
+  clear,
+  editFix,
+  otherDataFolders,
+  restartCost,
+  revertFix,
+  servedManifestFix,
+} from './edits.ts'
 import type { ExaminedHost, Pod } from './facts.ts'
 import {
   ago,
@@ -14,7 +22,7 @@ import {
   sudo,
   withHoldfast,
 } from './finding.ts'
-import { componentsOf, podOf } from './links.ts'
+import { componentsOf, isAboutNodeName, podOf } from './links.ts'
 import { type Component, fileAt, settingOf } from './settings.ts'
 import { manifestsPath } from './usual.ts'
 import { hasPresentVersion, isSafeRevert, tagOf } from './versions.ts'
@@ -42,7 +50,7 @@ function regenerateFix(component: Component): Fix {
 /** A copy of what was last ready keeps its comments. Any other copy may lack later changes. */
 function manifestFix(host: ExaminedHost, link: Component, file: string): Fix {
   const age = fileAt(host, `${host.etcd?.folder}/member/snap/db`)?.ageSeconds ?? Number.POSITIVE_INFINITY
-  const newer = host.history?.dataFolders.find(({ ageSeconds }) => link === 'etcd' && ageSeconds < age)
+  const newer = otherDataFolders(host).find(({ ageSeconds }) => link === 'etcd' && ageSeconds < age)
   if (newer)
     return {
       advice: `${newer.path} has newer data than ${host.etcd?.folder}. Find out which one the manifest named, and restore it with that directory.`,
@@ -80,8 +88,13 @@ const duplicate: PodRule = ({ file, duplicates }) =>
         },
       }
 
-const invalid: PodRule = ({ manifestError, component, file }, host) => {
-  if (manifestError === undefined) return undefined
+const invalid: PodRule = (pod, host) => {
+  const { manifestError, component, file } = pod
+  if (
+    manifestError === undefined ||
+    (isAboutNodeName(pod, host.kubelet) && host.kubelet.nodeName !== host.name)
+  )
+    return undefined
   const changed = changedSettings(host, component)
   return {
     id: 'manifest-invalid',

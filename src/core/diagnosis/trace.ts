@@ -62,7 +62,7 @@ function mentionScore(error: string, setting: Setting): number {
 }
 
 /** A pod that cannot start may owe that to its own manifest, or to what starts it. */
-function settingsBehind(host: ExaminedHost, link: Link): Setting[] {
+export function settingsBehind(host: ExaminedHost, link: Link): Setting[] {
   const stuck = host.pods.flatMap(({ component, isRunning }) => (component && !isRunning ? component : []))
   const pod = isComponent(link) ? podOf(host, link) : undefined
   const isStuck = pod && !pod.isRunning && !pod.crash && !/Image/.test(pod.startError ?? '')

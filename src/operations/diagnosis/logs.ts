@@ -43,7 +43,7 @@ export const since = (seconds: number, lines: readonly LogLine[]): string[] =>
 
 /** etcd logs these as warnings. */
 const notable =
-  /permanently removed|etcdserver: (permission denied|user name)|decrypt|unable to transform|no space left|read-only file system|cluster ID mismatch/
+  /permanently removed|etcdserver: |decrypt|unable to transform|no space left|read-only file system|cluster ID mismatch/
 
 function errorsIn(lines: readonly string[]): string[] {
   const all = lines.flatMap((line) => lastError([line]) || (notable.test(line) ? decisiveLine([line]) : []))

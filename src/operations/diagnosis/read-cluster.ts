@@ -272,16 +272,12 @@ export function memberFollowUps(second: Answers, dataFolder: string | undefined)
   }
 }
 
-export function etcdMembersIn(
-  etcd: Manifest | undefined,
-  second: Answers,
-  third: Answers,
-): Pick<Etcd, 'members' | 'peers'> {
+export function etcdMembersIn(etcd: Manifest | undefined, second: Answers): Pick<Etcd, 'members' | 'peers'> {
   const present = membersIn(textOf(second, 'etcdMembers')).slice(0, maxMembers)
   const initial = (flagOf(etcd, 'initial-cluster') ?? '')
     .split(',')
     .map((one) => ({ name: one.replace(/=.*/, ''), address: hostIn(one.replace(/^[^=]*=/, '')) }))
-  const known = present.length > 0 ? present : [...membersIn(textOf(third, 'storedMembers')), ...initial]
+  const known = present.length > 0 ? present : [...membersIn(textOf(second, 'storedMembers')), ...initial]
   const peers = [...Map.groupBy(known, ({ address }) => address)].map(([address, same]) => ({
     address,
     name: same.find(({ name }) => name)?.name ?? '',
@@ -293,7 +289,7 @@ export function etcdMembersIn(
         ? voters.map(({ name, address }) => ({
             name,
             address,
-            error: errorOf(third.get(`peer ${address}`)) || undefined,
+            error: errorOf(second.get(`peer ${address}`)) || undefined,
           }))
         : undefined,
     peers: peers.filter(({ address }) => /^\w[\w.:-]*$/.test(address)).slice(0, maxMembers),

@@ -38,10 +38,20 @@ const versionFlags: [RegExp, string, RegExp][] = [
 
 const versionRule = (path: string) => versionFlags.find(([name]) => name.test(posix.basename(path)))
 
+/** Each is named `version PATH`. A shell would run a file that is not a program as a script. */
+export const versionProbes = (paths: readonly string[]): Probes =>
+  Object.fromEntries(
+    paths.map((path) => {
+      const [[, flag] = [], program] = [versionRule(path), shellWord(path)]
+      const run = `[ -f ${program} ] && if head -c 4 ${program} | grep -qaE '^.ELF|^#!'; then timeout 5 ${program} ${flag}; else echo 'it is not a program'; false; fi`
+      return [`version ${path}`, flag && run]
+    }),
+  )
+
 const ancestorsOf = (path: string): string[] =>
   path === '/' ? [] : [path, ...ancestorsOf(posix.dirname(path))]
 
-function probesFor(wanted: readonly Wanted[], all: readonly string[]): Probes {
+function probesFor(wanted: readonly Wanted[], all: readonly string[], known: Answers): Probes {
   const words = all.map(shellWord).join(' ')
   const print = (kinds: Wanted['kind'][], filter: string, condition = ''): string | false => {
     const paths = new Set(wanted.flatMap(({ path, kind }) => (kinds.includes(kind) ? shellWord(path) : [])))
@@ -63,14 +73,8 @@ function probesFor(wanted: readonly Wanted[], all: readonly string[]): Probes {
       withOpenssl,
     ),
     headers: print(['database'], boltHeader),
-    ...Object.fromEntries(
-      wanted.flatMap(({ path, kind }) => {
-        const [, flag] = (kind === 'binary' && versionRule(path)) || []
-        const program = shellWord(path)
-        // A shell would run anything else as a script.
-        const run = `[ -f ${program} ] && if head -c 4 ${program} | grep -qaE '^.ELF|^#!'; then timeout 5 ${program} ${flag}; else echo 'it is not a program'; false; fi`
-        return flag ? [[`version ${path}`, run]] : []
-      }),
+    ...versionProbes(
+      wanted.flatMap(({ path, kind }) => (kind === 'binary' && !known.has(`version ${path}`) ? path : [])),
     ),
   }
 }
@@ -157,16 +161,20 @@ function kubeconfigIn(file: Examined, text: string, key: string | undefined): Ex
   return [{ ...file, text, error }, ...parts]
 }
 
-/** A file whose probes timed out has no content, which no checker takes for a fault. */
+/**
+ * A file whose probes timed out has no content, which no checker takes for a fault.
+ * @param known may have the answers of `versionProbes`
+ */
 export async function examineFiles(
   host: Host,
   given: readonly Wanted[],
   nowSeconds: number,
+  known: Answers = new Map(),
 ): Promise<Examined[]> {
   const wanted = given.filter(({ path }) => /^\/[^\n]+$/.test(path) && path.length < 1_000)
   const all = [...new Set(wanted.flatMap(({ path }) => ancestorsOf(path)))]
   if (wanted.length === 0) return []
-  const answers = await runProbes(host, probesFor(wanted, all))
+  const answers = await runProbes(host, probesFor(wanted, all, known))
   if (!answers.has('targets') || !answers.has('links')) return []
   const attributesOf = attributesIn(answers, all, nowSeconds)
   const [texts, pems, keys, embeddedKeys, headers] = ['texts', 'pems', 'keys', 'embeddedKeys', 'headers'].map(
@@ -177,7 +185,7 @@ export async function examineFiles(
     const [text, pem, key, header] = [texts, pems, keys, headers].map((files) => files?.get(path)?.text)
     const file: Examined = { ...attributesOf(path), copyOf: same[0]?.copyOf }
     if (is('kubeconfig') && text !== undefined) return kubeconfigIn(file, text, embeddedKeys?.get(path)?.text)
-    const run = answers.get(`version ${path}`)
+    const run = answers.get(`version ${path}`) ?? known.get(`version ${path}`)
     const version = run?.ok ? versionRule(path)?.[2].exec(run.text)?.[0].slice(0, 100) : undefined
     return [
       {

@@ -1,19 +1,19 @@
 import { type Answers, linesOf, type Probes } from '../../base/exec/probes.ts'
 import type { Block } from '../../core/diagnosis/facts.ts'
 
-/** Follows a new TCP connection through the host's packet filter. It reports only what is certain. Pure. */
+/** Follows a new TCP connection through the host's packet filter. Pure. */
 
 /** nft also shows the rules of iptables, firewalld and ufw, unless those use the legacy backend. */
 export const firewallProbes: Probes = {
   nftables:
-    "nft list tables | grep -vE ' (nat|mangle|raw|kube-proxy|calico.*)$' | while read -r table; do timeout 3 nft list $table; done 2>/dev/null",
+    "nft list tables | grep -vE ' (nat|mangle|raw|kube-proxy|calico.*)$' | while read -r table; do timeout 3 nft list $table; done 2>/dev/null; nft list chain ip nat POSTROUTING 2>/dev/null",
   iptables:
     '[ ! -s /proc/net/ip_tables_names ] || timeout 3 iptables-legacy-save -t filter || timeout 3 iptables-save -t filter',
 }
 
 interface Chain {
-  /** The command that accepts a port first thing in this chain. */
-  opening(port: number): string[]
+  /** The command that adds a rule at its top, without that rule. */
+  insertion: string[]
   hook?: string | undefined
   drops?: boolean | undefined
   rules: string[]
@@ -27,15 +27,11 @@ function nftTables(lines: readonly string[]): Table[] {
   for (const line of lines) {
     const [, family, table = ''] = /^table (\S+) (\S+)/.exec(line) ?? []
     const name = /^\tchain (\S+)/.exec(line)?.[1]
-    const [, hook, policy] = /type filter hook (\w+).*policy (\w+)/.exec(line) ?? []
+    const [, hook, policy] = /type (?:filter|nat) hook (\w+).*policy (\w+)/.exec(line) ?? []
     if (family) tables.push(new Map())
     if (family) place = [family, table]
     else if (name && /^(ip|inet)$/.test(place[0] ?? '')) {
-      const own = [...place, name]
-      chain = {
-        opening: (port) => ['nft', 'insert', 'rule', ...own, 'tcp', 'dport', String(port), 'accept'],
-        rules: [],
-      }
+      chain = { insertion: ['nft', 'insert', 'rule', ...place, name], rules: [] }
       tables.at(-1)?.set(name, chain)
     } else if (line === '\t}') chain = undefined
     else if (chain && hook) Object.assign(chain, { hook, drops: policy === 'drop' })
@@ -50,20 +46,9 @@ function legacyTable(lines: readonly string[]): Table {
   for (const line of lines) {
     const [, name, policy] = /^:(\S+) (\S+)/.exec(line) ?? []
     const [, chain = '', rule = ''] = /^-A (\S+) (.*)/.exec(line) ?? []
-    const opening = (port: number): string[] => [
-      'iptables',
-      '-I',
-      name ?? '',
-      '-p',
-      'tcp',
-      '--dport',
-      String(port),
-      '-j',
-      'ACCEPT',
-    ]
     if (name)
       table.set(name, {
-        opening,
+        insertion: ['iptables', '-I', name],
         hook: policy === '-' ? undefined : name.toLowerCase(),
         drops: policy === 'DROP',
         rules: [],
@@ -117,51 +102,80 @@ function matches(rule: string, connection: Connection): boolean | undefined {
   return rest.trim() === '' ? true : undefined
 }
 
-/** @returns the rule that drops it, `open` if it may be accepted, or undefined if it leaves the chain */
-function walk(table: Table, name: string, connection: Connection, depth = 0): string | undefined {
+const verdicts =
+  /^(.*?)\b(accept|drop|reject|return|jump|goto|masquerade|snat|dnat|redirect)\b(?![^"]*"[^"]*$) ?(\S*)/
+
+/**
+ * @param isStrict whether only a certain end counts. Otherwise it is the first rule that may stop or rewrite it.
+ * @returns that rule, `open` if it is accepted, or undefined if it leaves the chain
+ */
+function walk(
+  table: Table,
+  name: string,
+  connection: Connection,
+  isStrict: boolean,
+  depth = 0,
+): string | undefined {
   for (const rule of depth < 16 ? (table.get(name)?.rules ?? []) : ['accept']) {
-    const [, condition = rule, verdict, target = ''] =
-      /^(.*?)\b(accept|drop|reject|return|jump|goto)\b(?![^"]*"[^"]*$) ?(\S*)/.exec(rule) ?? []
+    const [, condition = rule, verdict, target = ''] = verdicts.exec(rule) ?? []
     const isMatch = matches(condition, connection)
     if (isMatch === false || !verdict) continue
-    if (verdict === 'accept' || rule.includes('vmap') || (verdict === 'return' && !isMatch)) return 'open'
-    if (verdict === 'return') return undefined
-    const result =
-      verdict === 'drop' || verdict === 'reject' ? rule : walk(table, target, connection, depth + 1)
-    if (result === 'open' || (isMatch && (result || verdict === 'goto'))) return result
+    if (/accept|return/.test(verdict) || rule.includes('vmap')) {
+      if (isMatch && verdict === 'return') return undefined
+      if (isMatch || isStrict) return 'open'
+      continue
+    }
+    const isJump = verdict === 'jump' || verdict === 'goto'
+    if (isStrict && !isJump && !/drop|reject/.test(verdict)) return 'open'
+    const result = isJump ? walk(table, target, connection, isStrict, depth + 1) : rule
+    if (
+      result === 'open'
+        ? isStrict || isMatch
+        : (isMatch || !isStrict) && (result || (isMatch && verdict === 'goto'))
+    )
+      return result
   }
   return undefined
 }
 
+function openingOf({ insertion, hook }: Chain, { port, device }: Connection): string[] {
+  const side = hook === 'input' ? 'i' : 'o'
+  const [own, others] =
+    insertion[0] === 'nft'
+      ? [`${side}ifname lo accept`, `tcp dport ${port} accept`]
+      : [`-${side} lo -j ACCEPT`, `-p tcp --dport ${port} -j ACCEPT`]
+  return [...insertion, ...(device === 'lo' ? own : others).split(' ')]
+}
+
+function blockOf(table: Table, name: string, chain: Chain, connection: Connection): Block[] {
+  const isLocal = connection.device === 'lo'
+  const endOf = (isStrict: boolean): string =>
+    walk(table, name, connection, isStrict) ?? (chain.drops ? 'policy drop' : 'open')
+  const certain = endOf(true)
+  const rule = certain === 'open' && isLocal ? endOf(false) : certain
+  const place = chain.insertion.filter((word) => !/^(insert|rule|-I)$/.test(word)).join(' ')
+  return rule === 'open'
+    ? []
+    : [
+        {
+          port: connection.port,
+          isLocal,
+          isCertain: rule === certain,
+          rule: `${place}: ${rule.slice(0, 200)}`,
+          opening: openingOf(chain, connection),
+        },
+      ]
+}
+
 /** @param device the one through which other machines connect */
 export function blocksIn(answers: Answers, ports: readonly number[], device = 'eth0'): Block[] {
-  const tables = [...nftTables(linesOf(answers, 'nftables')), legacyTable(linesOf(answers, 'iptables'))]
-  const ways = [
-    ['input', device],
-    ['input', 'lo'],
-    ['output', 'lo'],
-  ] as const
-  return tables.flatMap((table) =>
-    [...table].flatMap(([name, { hook, drops, opening }]) =>
-      ways.flatMap(([own, through]) =>
-        (own === hook ? ports : []).flatMap((port): Block[] => {
-          const rule = walk(table, name, { port, device: through }) ?? (drops ? 'policy drop' : 'open')
-          const place = opening(port)
-            .slice(0, -4)
-            .filter((word) => !/^(insert|rule|-I|-p)$/.test(word))
-            .join(' ')
-          return rule === 'open'
-            ? []
-            : [
-                {
-                  port,
-                  isLocal: through === 'lo',
-                  rule: `${place}: ${rule.slice(0, 200)}`,
-                  opening: opening(port),
-                },
-              ]
-        }),
+  const devices: Record<string, string[]> = { input: [device, 'lo'], output: ['lo'], postrouting: ['lo'] }
+  return [...nftTables(linesOf(answers, 'nftables')), legacyTable(linesOf(answers, 'iptables'))].flatMap(
+    (table) =>
+      [...table].flatMap(([name, chain]) =>
+        (devices[chain.hook ?? ''] ?? []).flatMap((one) =>
+          ports.flatMap((port) => blockOf(table, name, chain, { port, device: one })),
+        ),
       ),
-    ),
   )
 }

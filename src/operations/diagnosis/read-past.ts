@@ -37,10 +37,13 @@ function soughtOn(host: ExaminedHost, { sources }: Configuration): Wanted[] {
     ...sources.flatMap(({ consumer, file }) => (!isComponent(consumer) && isRecent(host, file) ? file : [])),
     host.runtime.configFile ?? [],
   ].flat()
-  const texts = changed
-    .filter((path) => !unusable.some((one) => one.path === path))
-    .map((path): Wanted => ({ path, kind: 'text' }))
-  return [...new Map([...unusable, ...texts].map((one) => [one.path, one])).values()].slice(0, 20)
+  const targets = host.settings.flatMap(({ path, kind }): Wanted[] =>
+    path && (kind === 'file' || kind === 'document') && isRecent(host, path) ? [{ path, kind }] : [],
+  )
+  const texts = changed.map((path): Wanted => ({ path, kind: 'text' }))
+  return [...Map.groupBy([...unusable, ...targets, ...texts], ({ path }) => path).values()]
+    .flatMap((same) => same.slice(0, 1))
+    .slice(0, 20)
 }
 
 /** A credential or a document proves where it belongs by its content. Any other copy must be in a directory like the original's. */
@@ -61,8 +64,6 @@ function searchProbes(host: ExaminedHost, sought: readonly Wanted[]): Probes {
   ) as [Wanted[], Wanted[]]
   const folders = others.map(({ path }) => shellWord(posix.dirname(path))).join(' ')
   const { etcd, pods } = host
-  const hasManifest = pods.some(({ component, manifestError }) => component === 'etcd' && !manifestError)
-  const lacksData = etcd && (!etcd.hasDatabase || !etcd.hasLog || etcd.emptySign || !hasManifest)
   return {
     copies:
       others.length > 0 && `${find(places, 7, names(others, '*'))}; ${find(folders, 1, names(others, '*'))}`,
@@ -76,7 +77,7 @@ function searchProbes(host: ExaminedHost, sought: readonly Wanted[]): Probes {
       pods.some(({ crash, errors }) => /crypt|transform/.test(`${crash} ${errors}`)) &&
       `${find(places, 5, "-size -64k \\( -iname '*enc*' -o -path '/etc/kubernetes/*.y*ml*' -o -path '/root/*.y*ml*' \\) ! -path '/etc/[!k]*/*'")} | xargs -r -d '\\n' grep -l 'kind.*EncryptionConfig'`,
     dataFolders:
-      lacksData &&
+      etcd &&
       `timeout 2 find /var/lib ${places} /mnt /data -maxdepth 7 \\( -name kubelet -o -name containerd -o -name docker -o -name '*${keptSuffix}*' \\) -prune -o -path '*/member/snap/db' -size +0 -user root ! -samefile ${shellWord(etcd.hasDatabase ? `${etcd.folder}/member/snap/db` : '/dev/null')} -printf '%T@ %p\\n' 2>/dev/null`,
     ...Object.fromEntries(
       programs.map(({ path }) => [

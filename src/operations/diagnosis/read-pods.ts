@@ -11,6 +11,7 @@ import {
   dataFolderIn,
   type Flag,
   flagsOf,
+  hostIn,
   type Mount,
   mainContainer,
   mountsOf,
@@ -123,10 +124,25 @@ export function podFollowUps(manifests: readonly Manifest[]): Probes {
   // Only static pods have a UID without dashes.
   const logsOf = (name: string): string =>
     `$(ls -t /var/log/pods/*_${shellWord(name)}-*/*/*.log 2>/dev/null | grep -E '_[0-9a-f]+/[^/]+/[^/]+$' | head -n 2)`
-  return Object.fromEntries(
-    manifests.map(({ name }) => [`log ${name}`, printFiles(logsOf(name), 'tail -c 65536')]),
+  const urls = manifests.flatMap(({ component, flags }) =>
+    flags.flatMap(({ name, value }) => (component && /-(servers|urls)$/.test(name) ? value.split(',') : [])),
   )
+  const names = urls.map((url) => hostIn(url)).filter((name) => /^[a-z][\w.-]*$/.test(name))
+  return Object.fromEntries([
+    ...manifests.map(({ name }) => [`log ${name}`, printFiles(logsOf(name), 'tail -c 65536')]),
+    // The host's other sources of names, such as nss-myhostname, are not in a pod.
+    ...names.map((name) => [
+      `name ${name}`,
+      `timeout 2 getent -s ${name === 'localhost' ? 'files' : "'files dns'"} hosts ${name} >/dev/null; echo $?`,
+    ]),
+  ])
 }
+
+/** getent exits with 2 if there is no such name. */
+export const unresolvedIn = (second: Answers): string[] =>
+  [...second].flatMap(([probe, { text }]) =>
+    probe.startsWith('name ') && text === '2' ? probe.slice('name '.length) : [],
+  )
 
 interface Reading {
   second: Answers

@@ -19,7 +19,7 @@ import { normalizePath } from '../../kube/kubeadm/paths.ts'
 import { flagsOf } from '../../kube/kubeadm/static-pod.ts'
 import { junkIn, tomlEntries } from './entries.ts'
 import { isRestarting, journalLines, type Redact, unitLog } from './logs.ts'
-import { masked } from './read-files.ts'
+import { masked, versionProbes } from './read-files.ts'
 import { commandOf, filesOfUnit, propertiesIn, unitIn, unitProperties } from './units.ts'
 
 /** The facts about kubelet and the container runtime. */
@@ -83,14 +83,13 @@ export function containerdOf(first: Answers): { program: string; configFile: str
   return program ? { program, configFile: flag('config') ?? flag('c') ?? containerdConfigFile } : undefined
 }
 
-/** The units that these require or wait for. */
+/** The units that these require. */
 const neededBy = (first: Answers): string[] =>
   [
     ...new Set(
       services
         .flatMap(
-          (name) =>
-            textOf(first, `unit ${name}`).match(/(?<=^(Requires|Requisite|BindsTo|After)=).*/gm) ?? [],
+          (name) => textOf(first, `unit ${name}`).match(/(?<=^(Requires|Requisite|BindsTo)=).*/gm) ?? [],
         )
         .flatMap((names) => names.split(/\s+/)),
     ),
@@ -115,15 +114,13 @@ export function serviceFollowUps(first: Answers, listsImages: boolean): Probes {
   const installed = Object.keys(runtimes).filter((name) => unitIn(units, name).state !== 'missing')
   const ctr = `ctr --connect-timeout=1s --namespace=k8s.io`
   return {
-    kubeletVersion:
-      program && `head -c 4 ${shellWord(program)} | grep -qaE '^.ELF|^#!' && ${shellWord(program)} --version`,
+    ...versionProbes([program, containerd?.program].filter((path) => path !== undefined)),
     neededUnits:
       needed.length > 0 && `systemctl show --property=${unitProperties} ${needed.map(shellWord).join(' ')}`,
     kubeletDryRun: program && dryRun(program, words),
     kubeletConfig:
       config && printFiles(`${shellWord(config)} ${folder ? `${shellWord(folder)}/*.conf` : ''}`),
     ...Object.fromEntries(installed.map((name) => [`${name}Journal`, journal(name)])),
-    containerdVersion: askContainerd('--version'),
     containerdConfig: askContainerd(
       `--config=${shellWord(containerd?.configFile ?? '')} config dump 2>&1 | ${masked}`,
     ),
@@ -201,7 +198,7 @@ export async function readServices({ host, first, second, redact, nowSeconds, li
     start.flag(flag) ?? (setIn('kind') && String(setIn(field)?.[field] ?? usual))
   const endpoint =
     setting('container-runtime-endpoint', 'containerRuntimeEndpoint', '') || runtimes.containerd
-  const [socket, version] = [socketIn(endpoint), second.get('kubeletVersion')]
+  const [socket, version] = [socketIn(endpoint), second.get(`version ${start.program}`)]
   const name = socket.includes('crio') ? 'crio' : socket.includes('docker') ? 'cri-docker' : 'containerd'
   const logOf = (unit: string, answers: Answers) => {
     const own = unitIn(units, unit)
@@ -292,7 +289,10 @@ export function criErrorIn(plugins: string): string | undefined {
 function containerdFacts(first: Answers, second: Answers, redact: Redact): Partial<Runtime> {
   const [dump, plugins] = [textOf(second, 'containerdConfig'), second.get('containerdPlugins')]
   const refusal = /^containerd: .*/m.exec(dump)?.[0]
-  const { driver, tellsDriver, sandboxImage } = containerdIn(dump, textOf(second, 'containerdVersion'))
+  const { driver, tellsDriver, sandboxImage } = containerdIn(
+    dump,
+    textOf(second, `version ${containerdOf(first)?.program}`),
+  )
   const criError = plugins?.ok ? criErrorIn(plugins.text) : undefined
   return {
     configFile: containerdOf(first)?.configFile,

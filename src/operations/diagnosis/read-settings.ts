@@ -338,7 +338,12 @@ export async function readConfiguration(reading: Reading): Promise<Configuration
       ? folders.slice(path.startsWith('containerd-shim') ? 0 : 1).map((folder) => `${folder}/${path}`)
       : []
   const places = own.flatMap(placesOf).map((path): Wanted => ({ path, kind: 'binary' }))
-  const found = await examineFiles(host, [...wantedBy(own), ...places, ...otherFiles(reading)], nowSeconds)
+  const found = await examineFiles(
+    host,
+    [...wantedBy(own), ...places, ...otherFiles(reading)],
+    nowSeconds,
+    second,
+  )
   const exists = (path: string | undefined): boolean =>
     found.some((one) => one.path === path && (one.type !== 'missing' || one.obstacle))
   const isJoining = exists('/etc/kubernetes/bootstrap-kubelet.conf')

@@ -110,7 +110,8 @@ const ofOneMaster: [string, (host) => unknown, string[], string[]?][] = [
   ],
   [
     'a firewall that blocks all other machines',
-    (host) => host.blocks.push({ port: 6443, isLocal: false, rule: 'drop', opening: ['nft'] }),
+    (host) =>
+      host.blocks.push({ port: 6443, isLocal: false, isCertain: true, rule: 'drop', opening: ['nft'] }),
     ['endpoint-blocked a'],
   ],
   ['no free inodes', (host) => Object.assign(host.disks[0], { freeInodes: 0 }), ['disk-full a']],

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { diagnose } from '../../../src/core/diagnosis/diagnose.ts'
+import { bootFindings, diagnose } from '../../../src/core/diagnosis/diagnose.ts'
 import { crashing, down, file, healthy, named, pod, recorded, recordings, setting } from './hosts.ts'
 
 /** The first cause on host-a, after this change. */
@@ -137,6 +137,18 @@ describe("etcd's data", () => {
     ])
   })
 
+  test('that is there is not left for an older directory', () => {
+    const { script } = causeOf((host) => {
+      host.history = history({ dataFolders: [{ path: '/var/lib/old', ageSeconds: 9 }] })
+      setting(host, 'etcd', 'volumes.etcd-data.hostPath.path', {
+        earlier: { ...was('/var/lib/old', true).earlier, path: '/var/lib/old' },
+      })
+      down(host, 'etcd')
+    })
+
+    expect(script).toBe('')
+  })
+
   test('of a lone member is salvaged', () => {
     expect(causeOf((host) => down(host, 'etcd', damage)).fix.commands.at(-1)).toBe('holdfast recover --yes')
   })
@@ -246,6 +258,120 @@ test('a drop-in that systemd rejects is moved aside, and the main unit stays', (
   expect(script).toMatch(
     /^sudo mv .*20-ip.conf.before-fix\nsudo systemctl daemon-reload\nsudo systemctl restart kubelet$/,
   )
+})
+
+describe('an apiserver that only times out', () => {
+  const timeout = 'error creating storage factory: context deadline exceeded'
+  const silent = (change: (host) => unknown) =>
+    causeOf((host) => {
+      down(host, 'apiserver', { crash: timeout })
+      change(host)
+    })
+
+  test('cannot resolve the name of its etcd', () => {
+    const { id, fix } = silent((host) => {
+      setting(host, 'kube-apiserver', '--etcd-servers', { value: 'https://localhost:2379' })
+      host.unresolved = ['localhost']
+    })
+
+    expect([id, fix.commands[0]]).toEqual([
+      'name-unresolved',
+      "echo '127.0.0.1 localhost' | sudo tee -a /etc/hosts",
+    ])
+  })
+
+  test('is turned away by etcd', () => {
+    const found = silent((host) =>
+      pod(host, 'apiserver').errors.push('retrying failed: etcdserver: permission denied'),
+    )
+
+    expect(found).toMatchObject({
+      id: 'crash',
+      problem: expect.stringMatching(/etcdserver: permission denied$/),
+    })
+  })
+
+  test('may be stopped by a rule, which counts only once a connection has failed', () => {
+    const block = {
+      port: 2379,
+      isLocal: true,
+      isCertain: false,
+      rule: 'masquerade',
+      opening: ['nft', 'insert'],
+    }
+
+    const without = silent((host) => host.blocks.push(block))
+    const found = silent((host) =>
+      Object.assign(host, { blocks: [block], apiserver: { ...host.apiserver, etcdError: 'no response' } }),
+    )
+
+    expect([without.id, found.id, found.fix.commands[0]]).toEqual([
+      'unknown',
+      'etcd-unreachable',
+      'sudo nft insert',
+    ])
+  })
+
+  test.each([
+    [5_000, 'setting-changed'],
+    [990, 'unknown'],
+  ])('reads a file that changed %d s ago, on a host that booted 1,000 s ago', (ageSeconds, id) => {
+    const found = silent((host) => {
+      Object.assign(host, { uptimeSeconds: 1_000, history: history({ lastStartSeconds: 9_000 }) })
+      setting(host, 'kube-apiserver', '--token-auth-file', { value: '/a.csv', path: '/a.csv', kind: 'file' })
+      host.paths.push({ path: '/a.csv', type: 'file', ageSeconds })
+    })
+
+    expect(found.id).toBe(id)
+  })
+})
+
+test.each([
+  [true, 'runtime-data'],
+  [false, 'crash'],
+])('a program that cannot run is damaged only if its image has served (%s)', (hasServed, id) => {
+  const found = causeOf((host) => {
+    host.history = history({ served: hasServed ? [pod(host, 'apiserver')] : [] })
+    down(host, 'apiserver', { crash: 'exec /usr/local/bin/kube-apiserver: exec format error' })
+  })
+
+  expect(found.id).toBe(id)
+})
+
+test("manifests are not blamed for their node's new name", () => {
+  const facts = healthy()
+  const [host] = facts.hosts
+  host.hostname = host.kubelet.nodeName = 'a_b'
+  for (const name of ['etcd', 'apiserver'] as const)
+    down(host, name, {
+      crash: '',
+      manifestError: `metadata.name: Invalid value: ${pod(host, name).name}-a_b: a lowercase…`,
+    })
+
+  expect(named(diagnose(facts).causes)).toEqual(['hostname-changed a'])
+})
+
+test.each([
+  [
+    'expired certificates',
+    (host) =>
+      Object.assign(
+        host.certificates.find(({ name }) => name === 'apiserver'),
+        { validTo: '2020' },
+      ),
+    1,
+  ],
+  [
+    'a stopped kubelet that is disabled',
+    (host) => crashing(host, { state: 'stopped', startsAtBoot: false }),
+    1,
+  ],
+  ['a stopped kubelet that is enabled', (host) => crashing(host, { state: 'stopped' }), 0],
+])('the next boot with %s', (_, change, count) => {
+  const facts = healthy()
+  change(facts.hosts[0])
+
+  expect(bootFindings(facts.hosts[0], facts)).toHaveLength(count)
 })
 
 describe('credentials', () => {

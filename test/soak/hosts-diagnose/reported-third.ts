@@ -21,9 +21,10 @@ const mountInApiserver = (name: string, folder: string, source: string): string 
     `/^  volumes:$/a\\  - name: ${name}\\n    ${source}`,
   )
 
+/** `hostname` refuses such a name. This setting belongs to the host's own namespace. */
 const renameWithUnderscores = `${stopApiAndEtcd}
 ${create('/etc/hostname', 'k8s_master_01')}
-hostname k8s_master_01
+echo k8s_master_01 >/proc/sys/kernel/hostname
 systemctl start kubelet`
 
 /** kubeadm's default endpoint is below /var/run. */
