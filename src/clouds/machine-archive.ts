@@ -126,7 +126,7 @@ fs.inotify.max_user_watches = 1048576
 
 /** Services and settings for a cgroup v2 machine that boots its own kernel, keyed by path relative to `/`. */
 export const realMachineFiles: Readonly<Record<string, string>> = {
-  'etc/containerd/config.toml': containerdConfig(2),
+  'etc/containerd/config.toml': containerdConfig('systemd'),
   'etc/crictl.yaml': 'runtime-endpoint: unix:///run/containerd/containerd.sock\n',
   'etc/profile.d/holdfast.sh':
     'export PATH="/opt/holdfast/bin:$PATH" KUBECONFIG=/etc/kubernetes/admin.conf\n',

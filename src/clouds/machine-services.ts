@@ -18,8 +18,7 @@ WatchdogSignal=SIGKILL
 `
 
 /**
- * containerd 2's configuration, version 3. runc must use the same cgroup driver as kubelet: cgroupfs on cgroup v1,
- * systemd on v2.
+ * containerd 2's configuration, version 3. kubelet asks containerd for the cgroup driver.
  *
  * `restrict_oom_score_adj` keeps pods from getting a lower score than containerd. Without it and CAP_SYS_RESOURCE,
  * each sandbox would fail with "can't get final child's PID from pipe: EOF". Elsewhere it changes nothing, because
@@ -31,7 +30,7 @@ WatchdogSignal=SIGKILL
  * host's kernel turn it off, because its profiles would be loaded for the whole host.
  */
 export function containerdConfig(
-  cgroupVersion: 1 | 2,
+  driver: 'systemd' | 'cgroupfs',
   { appArmor = true, runc = '/opt/holdfast/bin/runc' } = {},
 ): string {
   return `version = 3
@@ -59,7 +58,7 @@ disabled_plugins = ['io.containerd.nri.v1.nri', 'io.containerd.tracing.processor
       runtime_type = 'io.containerd.runc.v2'
       [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
         BinaryName = '${runc}'
-        SystemdCgroup = ${cgroupVersion === 2}
+        SystemdCgroup = ${driver === 'systemd'}
   [plugins.'io.containerd.cri.v1.runtime'.cni]
     bin_dirs = ['/opt/cni/bin']
     conf_dir = '/etc/cni/net.d'

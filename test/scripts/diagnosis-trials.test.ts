@@ -198,7 +198,7 @@ describe('settings', () => {
   const files = {
     ...Object.fromEntries(components.map((name) => [manifestOf(name), read(samples, `${name}.txt`)])),
     [kubeletConfig]: 'clusterDNS:\n- 10.96.0.10\nkind: KubeletConfiguration\nlogging:\n  verbosity: 0\n',
-    '/etc/containerd/config.toml': containerdConfig(2),
+    '/etc/containerd/config.toml': containerdConfig('systemd'),
     '/etc/default/kubelet': 'KUBELET_EXTRA_ARGS=--v=1\n',
     '/etc/systemd/system/multi-user.target.wants/containerd.service': '',
     '/etc/systemd/system/multi-user.target.wants/kubelet.service': '',

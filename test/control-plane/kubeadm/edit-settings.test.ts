@@ -178,11 +178,11 @@ test("kubelet's command gets the flags once, and systemd expands nothing in them
 })
 
 test('a containerd that an earlier release installed learns where registries are', () => {
-  const earlier = containerdConfig(2).replace(/.*\.registry\]\n.*\n/, '')
+  const earlier = containerdConfig('systemd').replace(/.*\.registry\]\n.*\n/, '')
 
   expect(readsRegistriesFolder(earlier)).toBe(false)
   expect(readsRegistriesFolder(withRegistriesFolder(earlier) ?? '')).toBe(true)
-  expect(withRegistriesFolder(containerdConfig(2))).toBeUndefined()
+  expect(withRegistriesFolder(containerdConfig('systemd'))).toBeUndefined()
 })
 
 test("kubelet's log tells which component it has not admitted, and why", () => {

@@ -8,7 +8,6 @@ import {
 import { componentVersions } from '../../../src/assets/versions.ts'
 import { kubernetes } from '../../../src/base/constants.ts'
 import { succeeds } from '../../../src/base/errors.ts'
-import { ownCgroupVersion } from '../../../src/base/exec/system-facts.ts'
 import { routesFile } from './plain-host.ts'
 import type { TestHost } from './ssh-hosts.ts'
 import { eventually } from './wait.ts'
@@ -41,7 +40,7 @@ export async function kubeadmCluster(
 ): Promise<string> {
   const [master] = hosts
   if (!master) throw new Error('no host for the master')
-  const facts = factsFor(master, { endpoint, versions })
+  const facts = await factsFor(master, { endpoint, versions })
   const shaped = (host: TestHost, text: string): string =>
     text.replaceAll(/^\{.*/gm, (line) => {
       const document = JSON.parse(line)
@@ -62,20 +61,23 @@ export async function kubeadmCluster(
   return master.host.readFile(adminConfig)
 }
 
-const factsFor = (master: TestHost, { endpoint, versions }: Shape): KubeadmFacts => ({
+const factsFor = async (master: TestHost, { endpoint, versions }: Shape): Promise<KubeadmFacts> => ({
   kubernetesVersion: kubernetes.defaultVersion,
   etcdVersion: componentVersions(kubernetes.defaultVersion).etcd,
   ...versions,
   controlPlane: endpoint ?? master.address,
-  cgroupDriver: ownCgroupVersion() === 2 ? 'systemd' : 'cgroupfs',
+  // Debian's containerd comes with cgroupfs.
+  cgroupDriver: (await master.host.readFile('/etc/containerd/config.toml')).includes('SystemdCgroup = true')
+    ? 'systemd'
+    : 'cgroupfs',
   token: `${randomBytes(3).toString('hex')}.${randomBytes(8).toString('hex')}`,
   certificateKey: randomBytes(32).toString('hex'),
   ...(endpoint ? {} : { withoutEndpoint: true }),
 })
 
 /** Only the first command of `kubeadmCluster`. */
-export const kubeadmInit = (master: TestHost): Promise<void> =>
-  kubeadm(master, ['init'], initConfiguration(factsFor(master, {}), master.name, master.address))
+export const kubeadmInit = async (master: TestHost): Promise<void> =>
+  kubeadm(master, ['init'], initConfiguration(await factsFor(master, {}), master.name, master.address))
 
 async function kubeadm({ host }: TestHost, verb: string[], configuration: string): Promise<void> {
   await host.writeFile('/root/kubeadm.yaml', configuration)

@@ -101,7 +101,7 @@ export const outages = {
           etcdVersion: componentVersions(version).etcd,
           withoutEndpoint: true,
         },
-        ...{ cgroupDriver: 'cgroupfs', token: 'abcdef.0123456789abcdef', certificateKey: '0'.repeat(64) },
+        ...{ cgroupDriver: 'systemd', token: 'abcdef.0123456789abcdef', certificateKey: '0'.repeat(64) },
       }
       await spare.host.writeFile('/root/kubeadm.yaml', initConfiguration(facts, spare.name, spare.address))
       await sh(

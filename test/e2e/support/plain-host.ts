@@ -3,7 +3,6 @@ import { dirname, join } from 'node:path'
 import type { MachineAssets } from '../../../src/assets/machine-assets.ts'
 import { localHost } from '../../../src/base/exec/local.ts'
 import { hostHasSystemd, spawnDetached } from '../../../src/base/exec/process.ts'
-import { ownCgroupVersion } from '../../../src/base/exec/system-facts.ts'
 import type { Home } from '../../../src/base/system/home.ts'
 import { bootScript, bootUnit } from '../../../src/clouds/local/machine/boot.ts'
 import { machineFolders, prepareMachineFolder } from '../../../src/clouds/local/machine/folder.ts'
@@ -124,7 +123,7 @@ export async function makePlainDisk(
     .replace(/^set_sysctl net\/ipv4\/tcp_retries2 .*$/m, '')
     .replace(/^exit 0$/m, `[ ! -e ${routesFile} ] || sh ${routesFile}\nexit 0`)
   const ofPackages = {
-    '/etc/containerd/config.toml': containerdConfig(ownCgroupVersion())
+    '/etc/containerd/config.toml': containerdConfig('systemd')
       .replace(/.*stats_collect_period.*\n/, '')
       .replaceAll('/opt/holdfast/bin', '/usr/bin'),
     '/usr/lib/systemd/system/containerd.service': containerdUnit,

@@ -3,7 +3,6 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { initConfiguration } from '../../../bench/kubeadm-config.ts'
 import { download } from '../../../src/base/exec/remote-files.ts'
-import { ownCgroupVersion } from '../../../src/base/exec/system-facts.ts'
 import { readManifests } from '../../../src/control-plane/kubeadm/manifests/read-manifests.ts'
 import { findDamage } from '../../../src/kube/etcd/salvage/damage.ts'
 import { salvage } from '../../../src/kube/etcd/salvage/salvage.ts'
@@ -26,11 +25,10 @@ describe.each([
   test('a healthy cluster has no finding', { timeout }, async () => {
     const { name, address, host } = master()
     await installOldest([master()], bed.home.cache, await bed.newFolder(), kubernetesVersion)
-    const cgroupDriver = ownCgroupVersion() === 2 ? 'systemd' : 'cgroupfs'
     const facts = {
       ...oldest,
       kubernetesVersion,
-      cgroupDriver,
+      cgroupDriver: 'systemd',
       withoutEndpoint: true,
       token: 'abcdef.0123456789abcdef',
     }

@@ -53,7 +53,7 @@ test('hosts on which kubelet could not run pods are refused, and nothing changes
   )
   await sh(
     host('b'),
-    `printf '%s\\nSystemdCgroup = %s\\n' "$1" "$([ -e /sys/fs/cgroup/cgroup.controllers ] && echo false || echo true)" >>${config}
+    `printf '%s\\nSystemdCgroup = false\\n' "$1" >>${config}
 mv /usr/lib/cni /usr/lib/cni.away; systemctl disable --quiet kubelet; iptables -P FORWARD DROP`,
     options,
   )

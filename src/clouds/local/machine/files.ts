@@ -95,7 +95,10 @@ export function machineFiles(input: MachineFilesInput): MachineFile[] {
     {
       path: '/etc/containerd/config.toml',
       // runc is found on the unit's PATH: legacy machines have it in their root, not among their binaries.
-      content: containerdConfig(input.cgroupVersion, { appArmor: false, runc: 'runc' }),
+      content: containerdConfig(input.cgroupVersion === 2 ? 'systemd' : 'cgroupfs', {
+        appArmor: false,
+        runc: 'runc',
+      }),
     },
     { path: '/etc/crictl.yaml', content: 'runtime-endpoint: unix:///run/containerd/containerd.sock\n' },
     { path: '/etc/systemd/journald.conf.d/holdfast.conf', content: journald },

@@ -93,8 +93,7 @@ export function parseRuntime(output: string): Runtime {
 }
 
 /** The cgroup driver for a cluster that is bootstrapped on this host. Pure. */
-export const driverOf = ({ containerd, cgroupVersion }: Runtime): CgroupDriver =>
-  containerd?.driver ?? (cgroupVersion === 2 ? 'systemd' : 'cgroupfs')
+export const driverOf = ({ containerd }: Runtime): CgroupDriver => containerd?.driver ?? 'systemd'
 
 /** The cgroup driver of a running cluster. kubeadm's default is systemd. Pure. */
 export const driverIn = (shared: KubeletConfig | undefined): CgroupDriver =>

@@ -1,11 +1,9 @@
 import { parse } from 'yaml'
-import { readFact } from '../../../base/exec/facts.ts'
 import type { Host } from '../../../base/exec/host.ts'
-import { cgroupVersion } from '../../../base/exec/system-facts.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
 import { until } from '../../../base/until.ts'
 import { imagesService } from '../../../clouds/machine-archive.ts'
-import { containerdConfig, kubeletUnit } from '../../../clouds/machine-services.ts'
+import { kubeletUnit } from '../../../clouds/machine-services.ts'
 import { certificateNames } from '../../../core/plan/api-route.ts'
 import type { Taint } from '../../../kube/api/objects.ts'
 import { apiserverFolder, renderApiserverFiles } from '../../../kube/config/apiserver-files.ts'
@@ -71,7 +69,6 @@ export async function installBinaries(context: StepContext, names: readonly stri
     await host.run(['sh', '-c', checkScript, 'sh', ...args], { timeoutMs: installTimeoutMs })
     await keepReplacedFiles(host)
     await unpack(host, archive, '/', '/opt/holdfast/bin/kubeadm')
-    await host.writeFile('/etc/containerd/config.toml', containerdConfig(await readFact(host, cgroupVersion)))
     // Unlike on other clouds, no agent starts it.
     const unit = `${kubeletUnit}\n[Install]\nWantedBy=multi-user.target\n`
     await host.writeFile('/etc/systemd/system/kubelet.service', unit, { mode: 0o644 })
