@@ -1,8 +1,7 @@
 import { isIPv4 } from 'node:net'
-import { HoldfastError, type Problem, warning } from '../../../base/errors.ts'
+import { HoldfastError, hasCode, messageOf, type Problem, warning } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
-import { within } from '../../../base/time-limit.ts'
 import { connectTo, type SshOptions } from '../../../clouds/ssh.ts'
 import { KubeApiError, kubeApi } from '../../../kube/api/api.ts'
 import { apiPortIn, hostIn } from '../../../kube/kubeadm/static-pod.ts'
@@ -194,9 +193,15 @@ async function isAtOldLogin(
   )
   const distinct = [...new Map(logins.map((login) => [JSON.stringify(login), login])).values()]
   const states = distinct.map(async (login) => {
-    const facts = await within(probeMs, readHostFacts(connectTo(login, options), stateFacts)).catch(
-      () => undefined,
-    )
+    // Only SSH's own time limit tells a dead host from an overloaded one.
+    const facts = await readHostFacts(connectTo(login, options), stateFacts).catch((cause: unknown) => {
+      if (!hasCode(cause, 'host-command-failed')) return undefined
+      const message = `Cannot tell whether ${login.address} is still a master: ${messageOf(cause)}`
+      throw new HoldfastError('host-command-failed', message, {
+        remedy: 'Nothing was changed. Turn that host off, or rerun the command once it responds.',
+        cause,
+      })
+    })
     return facts && stateOf({ name: spec.name, facts, texts: new Map() }, { former, attempt: undefined })
   })
   return (await Promise.all(states)).includes('master')
