@@ -30,12 +30,18 @@ export const blockFile = (unit: string): string => unitFile(`${unit}.d/zz-holdfa
 
 const properties = 'Id,User,ExecStart,Environment,EnvironmentFiles,WorkingDirectory,FragmentPath,DropInPaths'
 
+/** Newer versions of systemctl fail silently if no unit matches. A template cannot be shown. */
 const listUnits = `${printing}
-for unit in $(systemctl list-unit-files --no-legend 'etcd*.service' | cut -d ' ' -f 1); do
-  text "$unit" "$(systemctl show --property=${properties} "$unit" 2>/dev/null)"
+listed=$(systemctl list-unit-files --no-legend 'etcd*.service' 2>&1) || [ -z "$listed" ] || { echo "$listed" >&2; exit 1; }
+for unit in $(echo "$listed" | grep -o '^etcd[^ ]*' | grep -vF '@.'); do
+  shown=$(systemctl show --property=${properties} "$unit") || exit
+  text "$unit" "$shown"
 done`
 
-/** The service that serves clients on etcd's usual port, running or not. One for events has another port. */
+/**
+ * The service that serves clients on etcd's usual port, running or not. One for events has another port.
+ * @throws HostCommandError if systemd does not respond, because a host without a service counts as reinstalled
+ */
 export async function readEtcdService(host: Host): Promise<EtcdService | undefined> {
   const { stdout } = await host.run(['sh', '-c', listUnits])
   for (const shown of parsePrinted(stdout).values()) {
