@@ -89,6 +89,16 @@ export const flagIn = (manifests: Manifests, component: Component, name: string)
   flagsOf(mainContainer(sharedPod(manifests[component]), component)).findLast((flag) => flag.name === name)
     ?.value
 
+/** etcd also reads each flag from an environment variable, and refuses to start if both are set. */
+export const etcdVariableOf = (flag: string): string => `ETCD_${flag.toUpperCase().replaceAll('-', '_')}`
+
+/** From the flag or its variable. etcd ignores an empty variable. */
+export function etcdSettingIn(manifests: Manifests, flag: string): string | undefined {
+  const { env = [] } = mainContainer(sharedPod(manifests.etcd), 'etcd')
+  const variable = env.findLast(({ name }) => name === etcdVariableOf(flag))
+  return flagIn(manifests, 'etcd', flag) ?? (variable?.value || undefined)
+}
+
 export const apiPortIn = (manifests: Manifests): number =>
   Number(flagIn(manifests, 'kube-apiserver', 'secure-port') ?? ports.apiserver)
 
@@ -173,11 +183,11 @@ export function onHost(inPod: string, mounts: readonly Mount[]): string | undefi
 
 /** The etcd data directory on the host. After a manual restore, it often differs from the kubeadm configuration. */
 export const dataFolderIn = (manifests: Manifests): string =>
-  etcdPathOnHost(manifests, flagIn(manifests, 'etcd', 'data-dir') ?? '/var/lib/etcd')
+  etcdPathOnHost(manifests, etcdSettingIn(manifests, 'data-dir') ?? '/var/lib/etcd')
 
 /** etcd's `--wal-dir` on the host, if that is set. */
 export function walDirIn(manifests: Manifests): string | undefined {
-  const inPod = flagIn(manifests, 'etcd', 'wal-dir')
+  const inPod = etcdSettingIn(manifests, 'wal-dir')
   return inPod ? etcdPathOnHost(manifests, inPod) : undefined
 }
 

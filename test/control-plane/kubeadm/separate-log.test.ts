@@ -7,14 +7,18 @@ import { isPossible, runOnEmptyHost, source } from './empty-host.ts'
 const logName = '0000000000000000-0000000000000000.wal'
 
 /** A stopped master with real data. The pod sees `/var/lib/fast` as `/log`, and the new log is the word "new". */
-async function onMaster(program: string, { inPod = '/log/wal', onHost = '/var/lib/fast/wal' } = {}) {
+async function onMaster(
+  program: string,
+  { inPod = '/log/wal', onHost = '/var/lib/fast/wal', isVariable = false } = {},
+) {
   const data = await scratch()
   const archive = readFileSync(new URL('./testdata/removed-member.base64', import.meta.url), 'utf8')
   execFileSync('tar', ['-xz', '-C', data], { input: Buffer.from(archive, 'base64') })
   const container = {
     name: 'etcd',
     image: 'etcd:3.6.4-0',
-    command: ['etcd', '--data-dir=/var/lib/etcd', `--wal-dir=${inPod}`],
+    command: ['etcd', '--data-dir=/var/lib/etcd', ...(isVariable ? [] : [`--wal-dir=${inPod}`])],
+    env: isVariable ? [{ name: 'ETCD_WAL_DIR', value: inPod }] : [],
     volumeMounts: [{ name: 'log', mountPath: '/log' }],
   }
   const volumes = [{ name: 'log', hostPath: { path: '/var/lib/fast' } }]
@@ -24,6 +28,7 @@ import { syncBuiltinESMExports } from 'node:module'
 import { writeDurably } from ${source('base/system/files.ts')}
 import { findCopies } from ${source('control-plane/kubeadm/agent/backups/copies.ts')}
 import * as recovery from ${source('control-plane/kubeadm/agent/backups/recovery.ts')}
+import { whyDataLost } from ${source('control-plane/kubeadm/agent/master/own-state.ts')}
 import { salvageData } from ${source('control-plane/kubeadm/agent/backups/salvage.ts')}
 execFileSync('mount', ['-t', 'tmpfs', 'tmpfs', '/opt'])
 const tool = (name, script) => writeDurably('/opt/holdfast/etcd/' + name, '#!/bin/sh\\n' + script, 0o755)
@@ -65,6 +70,17 @@ print({ copies: copies.map(({ writtenMs, ...copy }) => ({ ...copy, hasTime: writ
     expect(found).toEqual(await onMaster(read, usual))
   })
 
+  test('ETCD_WAL_DIR makes it neither damaged nor lost', async () => {
+    const found = await onMaster(
+      `await tool('systemctl', 'true')
+const [{ unreadable }] = (await findCopies()).copies
+print({ unreadable, lost: await whyDataLost('a', { etcd: fs.readFileSync(blocked, 'utf8') }) })`,
+      { isVariable: true },
+    )
+
+    expect(found).toEqual({})
+  })
+
   test('its snapshot is taken from a copy with that log', async () => {
     const copied =
       await onMaster(`await tool('cp', '/bin/cp "$@"; /bin/cp /var/lib/holdfast/etcd-alone/member/wal/*.wal /run/copied || :')
@@ -81,7 +97,7 @@ print((await findCopies()).unmounted)`)
     expect(unmounted).toContain('/var/lib/fast is not mounted')
   })
 
-  test.each([{}, usual])(
+  test.each([{}, usual, { isVariable: true }])(
     'gets the new log, and the old one is set aside with its data: %j',
     async (place) => {
       const found = await onMaster(

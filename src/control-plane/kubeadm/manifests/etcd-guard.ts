@@ -1,5 +1,6 @@
 import {
-  flagIn,
+  etcdSettingIn,
+  etcdVariableOf,
   mainContainer,
   parsePod,
   sharedPod,
@@ -11,17 +12,8 @@ import {
  * cluster may even get the old cluster ID. kubeadm sets that state only on masters that join. Pure.
  */
 
-const flagOf = (manifest: string, name: string): string | undefined =>
-  flagIn({ etcd: manifest }, 'etcd', name)
-
-const variablesOf = (manifest: string): { name: string; value?: string }[] =>
-  mainContainer(sharedPod(manifest), 'etcd').env ?? []
-
-/** etcd also reads each flag from an environment variable, and refuses to start if both are set. */
-const variableOf = (flag: string): string => `ETCD_${flag.toUpperCase().replaceAll('-', '_')}`
-
 const settingOf = (manifest: string, flag: string): string | undefined =>
-  flagOf(manifest, flag) ?? variablesOf(manifest).find(({ name }) => name === variableOf(flag))?.value
+  etcdSettingIn({ etcd: manifest }, flag)
 
 /** A manual restore often leaves this flag. At its next start, the member would then drop all others. */
 export const forcesNewCluster = (manifest: string): boolean =>
@@ -44,7 +36,7 @@ export function withoutBootstrap(manifest: string): string {
   const flags = { 'initial-cluster-state': 'existing', 'force-new-cluster': undefined }
   const pod = parsePod(manifest)
   const main = mainContainer(pod, 'etcd')
-  const replaced = Object.keys(flags).map(variableOf)
+  const replaced = Object.keys(flags).map(etcdVariableOf)
   if (main.env) main.env = main.env.filter(({ name }) => !replaced.includes(name))
   return translateManifest(JSON.stringify(pod), 'etcd', { addresses: new Map(), flags })
 }

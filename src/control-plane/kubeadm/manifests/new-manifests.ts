@@ -9,6 +9,7 @@ import {
   mainContainer,
   parsePod,
   translateManifest,
+  walDirIn,
 } from '../../../kube/kubeadm/static-pod.ts'
 import { noProxyIn, usesProxy } from '../../../kube/network/no-proxy.ts'
 import { sharesNetwork } from '../../../spec/cidr.ts'
@@ -75,10 +76,10 @@ export function modelProblems(model: ModelMaster, joining: readonly MasterHost[]
         'Keep each in /etc/kubernetes/manifests/NAME.yaml, with one flag per entry of `command`.',
       ),
     ]
-  if (flagIn(model.pods, 'etcd', 'wal-dir'))
+  if (walDirIn(model.pods))
     return [
       problem(
-        `etcd on ${model.name} uses a separate WAL directory, which recovery does not support`,
+        `etcd on ${model.name} uses a separate WAL directory, which failover does not support`,
         'Remove `--wal-dir`, and move the WAL to member/wal in the data directory.',
       ),
     ]

@@ -25,7 +25,14 @@ import {
   whyNotReady,
 } from '../../../kube/kubeadm/nodes.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
-import { apiPortIn, dataFolderIn, flagIn, hostIn, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
+import {
+  apiPortIn,
+  dataFolderIn,
+  flagIn,
+  hostIn,
+  type Manifests,
+  walDirIn,
+} from '../../../kube/kubeadm/static-pod.ts'
 import { isInRange, sharesNetwork, tryRange } from '../../../spec/cidr.ts'
 import { gatewayIn, noRedirectMark } from '../balancer/gateway.ts'
 import type { Clients } from '../connect/clients.ts'
@@ -354,7 +361,7 @@ const signsOfLoss = /^no-wal$|tocommit\(\d+\) is out of range \[lastIndex\(0\)\]
  */
 export async function detectLostData(node: HostNode, pods: Manifests, host: () => Host): Promise<HostNode> {
   const isSilent = node.memberError && node.manifests.includes('etcd') && !node.stopped?.length
-  if (!isSilent || flagIn(pods, 'etcd', 'wal-dir')) return node
+  if (!isSilent || walDirIn(pods)) return node
   const { stdout } = await host()
     .run(['sh', '-c', script, 'sh', `${dataFolderIn(pods)}/member/wal`], { timeoutMs: 5_000 })
     .catch(() => ({ stdout: '' }))

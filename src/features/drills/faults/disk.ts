@@ -7,7 +7,7 @@ import { shortfallMb } from '../../../control-plane/kubeadm/agent/master/etcd.ts
 import { keepData } from '../../../control-plane/kubeadm/agent/master/master.ts'
 import { ownManifests } from '../../../control-plane/kubeadm/agent/master/static-pods.ts'
 import { canBootstrapCluster } from '../../../control-plane/kubeadm/manifests/etcd-guard.ts'
-import { dataFolderIn, flagIn } from '../../../kube/kubeadm/static-pod.ts'
+import { dataFolderIn, walDirIn } from '../../../kube/kubeadm/static-pod.ts'
 import { cannotInject, pidOf } from './processes.ts'
 import { saveUndo, signal } from './undo.ts'
 
@@ -60,8 +60,7 @@ export async function prepareDataLoss(): Promise<() => Promise<void>> {
   if (!(await readMemory())) throw cannotInject('healing is not active on it. Run `holdfast update cluster`')
   if (canBootstrapCluster(manifests.etcd ?? ''))
     throw cannotInject('its etcd would bootstrap an empty cluster. Run `holdfast update cluster`')
-  if (flagIn(manifests, 'etcd', 'wal-dir'))
-    throw cannotInject('a member with --wal-dir does not rejoin automatically')
+  if (walDirIn(manifests)) throw cannotInject('a member with --wal-dir does not rejoin automatically')
   const lackingMb = await shortfallMb(folder, 2 * (await stat(`${folder}/member/snap/db`)).size)
   if (lackingMb > 0) throw cannotInject(`${folder} needs ${lackingMb} MB more disk space for a new member`)
   return async () => {

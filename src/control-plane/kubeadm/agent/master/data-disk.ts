@@ -3,7 +3,7 @@ import { realpath, stat } from 'node:fs/promises'
 import { readIfThere, writeIfChanged } from '../../../../agent/files.ts'
 import { HoldfastError, isErrno } from '../../../../base/errors.ts'
 import type { ClusterMemory } from '../../../../core/healing/cluster.ts'
-import { dataFolderIn, flagIn, type Manifests } from '../../../../kube/kubeadm/static-pod.ts'
+import { dataFolderIn, etcdSettingIn, type Manifests } from '../../../../kube/kubeadm/static-pod.ts'
 import {
   type MemberMemory,
   memberMemoryFormat,
@@ -34,7 +34,7 @@ async function presentMountPoint(dataFolder: string): Promise<string | undefined
 async function runsOnOtherDisk(manifests: Manifests): Promise<boolean> {
   const pid = processOf('etcd')
   if (pid === undefined) return false
-  const inPod = `/proc/${pid}/root${flagIn(manifests, 'etcd', 'data-dir') ?? '/var/lib/etcd'}`
+  const inPod = `/proc/${pid}/root${etcdSettingIn(manifests, 'data-dir') ?? '/var/lib/etcd'}`
   const [used, seen] = await Promise.all(
     [inPod, dataFolderIn(manifests)].map((path) => stat(path).catch(() => undefined)),
   )

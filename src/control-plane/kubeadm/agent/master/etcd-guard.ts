@@ -9,7 +9,7 @@ import { until } from '../../../../base/until.ts'
 import { fromKubeconfig } from '../../../../kube/api/api.ts'
 import { readLogOwner } from '../../../../kube/etcd/wal.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
-import { dataFolderIn, flagIn } from '../../../../kube/kubeadm/static-pod.ts'
+import { dataFolderIn, walDirIn } from '../../../../kube/kubeadm/static-pod.ts'
 import {
   guardFile,
   manifestPlaces,
@@ -49,7 +49,7 @@ async function whyWithoutData(): Promise<string | undefined> {
   const unmounted = await whyDiskUnmounted()
   if (unmounted) return unmounted
   const [owner, memory] = [await readLogOwner(folder), await readMemory()]
-  const hasLogElsewhere = flagIn(ownManifests(), 'etcd', 'wal-dir') && existsSync(`${folder}/member`)
+  const hasLogElsewhere = walDirIn(ownManifests()) && existsSync(`${folder}/member`)
   if (!owner) return hasLogElsewhere ? undefined : `${folder} has no etcd log`
   if (owner.clusterId === (memory?.clusterId ?? owner.clusterId)) return undefined
   return `${folder} has another cluster's data. To start etcd with it, move ${manifestWithoutData} to ${manifestPath('etcd')}`

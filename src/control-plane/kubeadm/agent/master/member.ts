@@ -69,10 +69,12 @@ function podMember(pods: pod.Manifests): Member {
   const manifest = pod.sharedPod(pods.etcd)
   const container = pod.mainContainer(manifest, 'etcd')
   const onHost = ({ name, value }: pod.Flag): string =>
-    (/-file$|^wal-dir$/.test(name) && value && pod.onHost(value, pod.mountsOf(manifest, container))) || value
+    (name.endsWith('-file') && value && pod.onHost(value, pod.mountsOf(manifest, container))) || value
+  const flags = Object.fromEntries(pod.flagsOf(container).map((flag) => [flag.name, onHost(flag)]))
+  const walDir = pod.walDirIn(pods)
   return {
     kind: 'pod',
-    settings: Object.fromEntries(pod.flagsOf(container).map((flag) => [flag.name, onHost(flag)])),
+    settings: { ...flags, ...(walDir && { 'wal-dir': walDir }) },
     dataFolder: pod.dataFolderIn(pods),
     isRunning: async () => processOf('etcd') !== undefined,
     isBlocked: () => isPodBlocked('etcd'),

@@ -5,7 +5,7 @@ import { findCorruption } from '../../../../agent/etcd/corruption.ts'
 import { rotatedKeys, stoppedFolder } from '../../../../base/constants.ts'
 import { isErrno, succeeds } from '../../../../base/errors.ts'
 import { runsAsRoot } from '../../../../base/system/process-owner.ts'
-import { dataFolderIn, flagIn, type Manifests } from '../../../../kube/kubeadm/static-pod.ts'
+import { dataFolderIn, type Manifests, walDirIn } from '../../../../kube/kubeadm/static-pod.ts'
 import * as paths from '../../host/paths.ts'
 import { isActive, manifestPath, processOf, scanProcesses } from './static-pods.ts'
 
@@ -53,7 +53,7 @@ export function uptimeMs(): number {
 /** Why a member that is down can never start again. */
 export async function whyDataLost(node: string, manifests: Manifests): Promise<string | undefined> {
   // With kubelet stopped, an administrator may be moving the data.
-  if (flagIn(manifests, 'etcd', 'wal-dir') || !(await isActive('kubelet'))) return undefined
+  if (walDirIn(manifests) || !(await isActive('kubelet'))) return undefined
   const log = `${dataFolderIn(manifests)}/member/wal`
   // After an I/O error, the WAL may still exist.
   if (
