@@ -64,13 +64,16 @@ export const derive = <const Sources extends readonly Fact<unknown>[], T>(
 const toolError = /^(\S*\/)?(sh|find|grep|ls|sed|stat|tr|base64|sha256sum): /
 const absence = /No such (file|process)|Not a directory|loop detected|directory loop|levels of symbolic links/
 
+/** The first error that `find`, `ls` or the like have printed, other than about a missing file. */
+export const failureIn = (output = ''): string | undefined =>
+  output.split('\n').find((line) => toolError.test(line) && !absence.test(line))
+
 /** The lines that `find`, `grep`, `ls` or the like print. A missing file adds none, but any other error is a failure. */
 export function search(command: string, options?: ProbeOptions): Probe<string[]> {
   function parse(output: string): string[] {
-    const lines = output.split('\n').filter(Boolean)
-    const failure = lines.find((line) => toolError.test(line) && !absence.test(line))
+    const failure = failureIn(output)
     if (failure) throw new Error(failure)
-    return lines.filter((line) => !toolError.test(line))
+    return output.split('\n').filter((line) => line && !toolError.test(line))
   }
   return probe(command, parse, { maxStatus: 2, ...options })
 }

@@ -1,9 +1,13 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { HoldfastError } from '../../../src/base/errors.ts'
 import { generationIn } from '../../../src/control-plane/kubeadm/agent/backups/copies.ts'
 import { backupsOfHosts } from '../../../src/control-plane/kubeadm/etcd/backups.ts'
+import { readHostFacts } from '../../../src/control-plane/kubeadm/host/facts.ts'
+import { backupsFolder, settingsFile } from '../../../src/control-plane/kubeadm/host/paths.ts'
 import { type Copy, decideRecovery } from '../../../src/core/quorum/recovery.ts'
 import { scratch } from '../../assets/scratch.ts'
+import { isPossible } from './empty-host.ts'
+import { fakeRoot, nodeFiles, program } from './fake-root.ts'
 
 const hourMs = 3_600_000
 const good: Copy = {
@@ -45,4 +49,33 @@ test('a master that answers but cannot list its backups is named', async () => {
   await backupsOfHosts({ dir: await scratch() }, [host as never]).list('try', ({ id }) => named.push(id))
 
   expect(named).toEqual(['a'])
+})
+
+describe.runIf(isPossible)("a master's backup directory", () => {
+  const id = 'main-20270101t100000z'
+  /** The record is corrupt, so it is named if it is found. */
+  const recordIn = (folder: string) => ({ [`${folder}/try/u/${id}.json`]: '{' })
+  async function namedOn(host: ReturnType<typeof fakeRoot>): Promise<string[]> {
+    const named: string[] = []
+    await backupsOfHosts({ dir: await scratch() }, [host]).list('try', (one) => named.push(one.id))
+    return named
+  }
+
+  test('may be missing', async () => {
+    expect(await namedOn(fakeRoot({}))).toEqual([])
+  })
+
+  test('may be a link to another disk', async () => {
+    const files = { ...(await nodeFiles('master')), [settingsFile]: '{}', ...recordIn('/var/lib/large') }
+    const host = fakeRoot(files, `mkdir -p /var/lib/holdfast; ln -sfn /var/lib/large ${backupsFolder}`)
+
+    expect(await namedOn(host)).toEqual([id])
+    expect((await readHostFacts(host, ['newestBackupAgeMs'])).newestBackupAgeMs).toBeLessThan(hourMs)
+  })
+
+  test('is reported if a part of it cannot be read, and the rest is listed', async () => {
+    const find = program('find', `/usr/bin/find "$@"; echo "find: 'new': Input/output error" >&2; exit 1`)
+
+    expect(await namedOn(fakeRoot({ ...recordIn(backupsFolder), ...find }))).toEqual(['a', id])
+  })
 })

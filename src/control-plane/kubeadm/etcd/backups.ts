@@ -2,6 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { HoldfastError, lastLine } from '../../../base/errors.ts'
 import { type Report, silent, warn, withoutRepeats } from '../../../base/events.ts'
+import { failureIn } from '../../../base/exec/facts.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
 import { download } from '../../../base/exec/remote-files.ts'
@@ -36,7 +37,7 @@ interface RemoteBackup {
 }
 
 const listScript = `${printing}
-for path in $(find "$1" -name 'main-*.json' 2>/dev/null); do file "$path"; done`
+for path in $(find -H "$1" -name lost+found -prune -o -name 'main-*.json' -print); do file "$path"; done`
 
 async function backupsOn(
   host: Host,
@@ -44,7 +45,13 @@ async function backupsOn(
   root: string,
   onUnreadable: OnUnreadable,
 ): Promise<RemoteBackup[]> {
-  const { stdout } = await host.run(['sh', '-c', listScript, 'sh', root])
+  const { stdout, stderr } = await host.run(['sh', '-c', listScript, 'sh', root])
+  // The newest backup may be in the unreadable part, but the others may be all that is left.
+  const failure = failureIn(stderr)
+  if (failure) {
+    const error = new HoldfastError('host-command-failed', `Cannot list ${root} on ${host.name}: ${failure}`)
+    onUnreadable({ id: host.name, cluster, error })
+  }
   return [...parsePrinted(stdout)].flatMap(([path, text]) => {
     const record = parseJson(text)
     const backup = parseListed(

@@ -31,9 +31,12 @@ sed -sn '1F;/BEGIN CERT/,/END CERT/p;/client-certificate-data:/p;/ server:/p' /d
 )
 
 export const files = search(`find -L ${kubernetesFolder}/ -type f -printf '%P\\n'`)
-export const backups = search(`find ${paths.backupsFolder} -name '*.json' -printf '%Ts\\n'`, {
-  waitsFor: 'backups',
-})
+export const backups = search(
+  `find -H ${paths.backupsFolder} -name lost+found -prune -o -name '*.json' -printf '%Ts\\n'`,
+  {
+    waitsFor: 'backups',
+  },
+)
 export const guardedOrBooted = search(`stat -c %Y ${paths.guardFile}; sed -n 's/^btime //p' /proc/stat`)
 export const fstab = probe(`[ ! -e /etc/fstab ] || awk '$1 !~ /^#/ { print "-", $2 }' /etc/fstab`, String)
 export const mounts = probe(`awk '!/\\/kubelet\\/| \\/run\\// { print "-", $2 }' /proc/mounts`, String)
