@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { readFileSync, truncateSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { findOldCopies } from '../../../src/control-plane/kubeadm/agent/backups/copies.ts'
 import { wipedNodes } from '../../../src/control-plane/kubeadm/etcd/rebuild.ts'
@@ -8,6 +8,7 @@ import { surveyHosts } from '../../../src/control-plane/kubeadm/etcd/survey.ts'
 import { recoverySnapshot, reservedFile } from '../../../src/control-plane/kubeadm/host/paths.ts'
 import { scratch } from '../../assets/scratch.ts'
 import { isPossible, runOnEmptyHost, source } from './empty-host.ts'
+import { fakeRoot, program } from './fake-root.ts'
 
 const fixture = (path: string) => Buffer.from(readFileSync(new URL(path, import.meta.url), 'utf8'), 'base64')
 
@@ -30,6 +31,32 @@ describe('on a host without etcd binaries or keys', () => {
     ])
     expect(copies[0]?.index).toBeGreaterThan(35)
     expect(errors).toEqual([expect.stringContaining(folders[1])])
+  })
+
+  test('data without its log is reported', async () => {
+    const folder = await removedMember()
+    rmSync(`${folder}/member/wal`, { recursive: true })
+    writeFileSync(`${folder}/member/snap/db`, '/registry/configmaps/kube-public/cluster-info', { flag: 'a' })
+
+    expect(await findOldCopies({ folders: [folder] })).toEqual({
+      copies: [],
+      errors: [expect.stringContaining('log is missing')],
+    })
+  })
+
+  test.runIf(isPossible)('data with a separate log is listed', async () => {
+    const folder = await removedMember()
+    const command = ['etcd', `--data-dir=${folder}`, `--wal-dir=${folder}/log`]
+    const { copies } = await findOldCopies({ folders: [folder] })
+
+    const found = await runOnEmptyHost(`import { renameSync } from 'node:fs'
+import { findOldCopies } from ${source('control-plane/kubeadm/agent/backups/copies.ts')}
+import { writeDurably } from ${source('base/system/files.ts')}
+await writeDurably('/etc/kubernetes/manifests/etcd.yaml', '${JSON.stringify({ spec: { containers: [{ command }] } })}')
+renameSync('${folder}/member/wal', '${folder}/log')
+console.log(JSON.stringify(await findOldCopies({ folders: ['${folder}'] })))`)
+
+    expect(found.copies).toEqual([{ ...copies[0], index: expect.any(Number) }])
   })
 
   test('the last revision gives the generation', async () => {
@@ -73,7 +100,14 @@ const own = { generation: 1, attempt: 1, term: 3, index: 50, clusterId: 'ours', 
 const old = { ...own, kind: 'set-aside', folder: '/var/lib/holdfast/etcd-2026', index: 20, writtenMs: hourMs }
 
 /** Master a has its data, masters b and c have empty disks, and only worker w has old data. */
-async function survey({ copy = {}, chosen = undefined, fails = '', ca = 'ours', reservedOn = '' }) {
+async function survey({
+  copy = {},
+  chosen = undefined,
+  fails = '',
+  ca = 'ours',
+  reservedOn = '',
+  worker = undefined,
+}) {
   const [calls, warnings] = [[], []]
   const authority = (text) => ({
     '/etc/kubernetes/pki/ca.crt': `-----BEGIN CERTIFICATE-----\n${text}\n-----END CERTIFICATE-----\n`,
@@ -92,6 +126,7 @@ async function survey({ copy = {}, chosen = undefined, fails = '', ca = 'ours', 
     name,
     async run(words: string[]) {
       call(`${name} ssh`)
+      if (name === 'w' && worker) return worker.run(words)
       const found = Object.entries(printed[name] ?? {}).filter(([key]) => words.join().includes(key))
       return { stdout: found.map(([key, text]) => `${key} ${btoa(text)}`).join('\n') }
     },
@@ -173,4 +208,19 @@ test('only a declared host that responds and has no credentials counts as wiped'
       [...'abcd'].map((name) => ({ name })),
     ),
   ).toEqual(['b'])
+})
+
+describe.runIf(isPossible)("a former master's disk", () => {
+  test('is read even if the log is not in the data directory', async () => {
+    const { ranking, warnings } = await survey({ worker: fakeRoot({ '/var/lib/etcd/member/snap/db': '' }) })
+
+    expect(ranking).toBe('aw')
+    expect(warnings.join()).not.toContain('searched')
+  })
+
+  test('causes a warning if it cannot be listed', async () => {
+    const ls = program('ls', 'echo "ls: cannot access: Input/output error" >&2; exit 2')
+
+    expect((await survey({ worker: fakeRoot(ls) })).warnings.join()).toMatch(/w .*Input\/output error/)
+  })
 })

@@ -1,5 +1,6 @@
 import { HoldfastError, messageWithRemedy } from '../../../base/errors.ts'
 import { type Report, warn } from '../../../base/events.ts'
+import { failureIn } from '../../../base/exec/facts.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { isLoginError } from '../../../base/exec/ssh-errors.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
@@ -276,8 +277,8 @@ export async function surveyHosts(
 const probe = `${printing}
 file ${nodesAuthority}
 file ${reservedFile}
-for data; do shift; set -- "$@" "$data"/member/wal "$data"/set-aside-*/member/wal; done
-text folders "$(ls -dt "$@" ${stateFolder}/etcd-2*/member/wal 2>/dev/null | sed 's,/member/wal$,,')"`
+for data; do shift; set -- "$@" "$data"/member "$data"/set-aside-*/member; done
+text folders "$(ls -dt "$@" ${stateFolder}/etcd-2*/member | sed 's,/member$,,')"`
 
 const probeTimeoutMs = 15_000
 /** Includes installing the agent. */
@@ -307,7 +308,7 @@ async function surveyFormerMasters(
   const reserved: number[] = []
 
   async function copiesOn(host: SshHost): Promise<FolderCopy[]> {
-    const { stdout } = await host.run(['sh', '-c', probe, 'sh', ...dataFolders], {
+    const { stdout, stderr } = await host.run(['sh', '-c', probe, 'sh', ...dataFolders], {
       timeoutMs: probeTimeoutMs,
     })
     const printed = parsePrinted(stdout)
@@ -317,6 +318,8 @@ async function surveyFormerMasters(
       throw new Error("it has another cluster's CA")
     }
     reserved.push(reservedIn(printed))
+    const failure = failureIn(stderr)
+    if (failure) warn(report, `${host.name} may have etcd data that cannot be seen: ${failure}`)
     if (!folders) return []
     const { copies, errors } = await within(readTimeoutMs, agents.run(host, 'old-copies', { folders }))
     for (const error of errors) warn(report, `Cannot read the etcd data on ${host.name} in ${error}`)

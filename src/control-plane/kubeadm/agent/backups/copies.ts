@@ -180,7 +180,7 @@ const damaged = (folder: string, unreadable: string): Pick<Copy, 'generation' | 
   unreadable,
 })
 
-/** Reads the data on a former master, which has no manifests or keys, and may have no etcd binaries. */
+/** Reads the data on a former master, which may have no manifests, keys or etcd binaries. */
 export async function findOldCopies({
   folders,
 }: {
@@ -188,12 +188,18 @@ export async function findOldCopies({
 }): Promise<Pick<MemberFiles, 'copies'> & { errors: string[] }> {
   const copies: MemberFiles['copies'] = []
   const errors: string[] = []
-  for (const folder of folders.toSorted(newestFirst).slice(0, maxSetAsideCopies)) {
+  const member = canRunEtcd() ? await findMember() : undefined
+  for (const folder of folders.toSorted(newestFirst)) {
+    if (copies.length + errors.length === maxSetAsideCopies) break
     try {
       const sealed = await readSealedData(folder)
       if (sealed?.unreadable) throw new Error(sealed.unreadable)
       if (sealed) copies.push({ ...sealedCopy(folder, sealed), index: sealed.appliedIndex })
-      const log = !sealed && (await readLogEnd(folder))
+      if (sealed) continue
+      const walDir = walDirOf(member, folder)
+      const log = await readLogEnd(folder, walDir)
+      if (!log && existsSync(databaseIn(folder)) && hadKubeadmKey(folder))
+        throw new Error('its write-ahead log is missing')
       if (!log) continue
       const { revision, appliedIndex } = readDatabaseStatus(`${folder}/member/snap/db`)
       copies.push({
@@ -201,10 +207,10 @@ export async function findOldCopies({
         folder,
         generation: generationOf(revision),
         attempt: 1,
-        clusterId: (await readLogOwner(folder))?.clusterId,
-        writtenMs: lastWriteMs(folder),
+        clusterId: (await readLogOwner(folder, walDir))?.clusterId,
+        writtenMs: lastWriteMs(folder, walDir),
         term: log.term,
-        index: canRunEtcd() ? log.index : appliedIndex,
+        index: member ? log.index : appliedIndex,
       })
     } catch (error) {
       errors.push(`${folder}: ${messageOf(error)}`)
