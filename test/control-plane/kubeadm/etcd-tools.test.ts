@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { etcdRecipe, etcdReleaseRecipe } from '../../../src/assets/catalog.ts'
 import { componentVersions } from '../../../src/assets/versions.ts'
@@ -5,6 +6,11 @@ import { HoldfastError } from '../../../src/base/errors.ts'
 import { surveyHosts } from '../../../src/control-plane/kubeadm/etcd/survey.ts'
 import { spareManifest } from '../../../src/control-plane/kubeadm/host/paths.ts'
 import { isPossible, runOnEmptyHost, source } from './empty-host.ts'
+
+const log = readFileSync(new URL('../../kube/etcd/testdata/wal.base64', import.meta.url), 'utf8').replaceAll(
+  '\n',
+  '',
+)
 
 describe.runIf(isPossible)('on a master without containerd, whose etcd has stopped', () => {
   const onMaster = (image: string, installed?: string, manifest = '/etc/kubernetes/manifests/etcd.yaml') =>
@@ -26,6 +32,30 @@ console.log(JSON.stringify({ ...found, survey: await findCopies().then((one) => 
     ['mirror.example/etcd@sha256:12ab', '3.6.18', undefined, '3.6.18'],
   ])('%s with the binaries of %s lacks %s', async (image, installed, lacking, survey) => {
     expect(await onMaster(image, installed)).toEqual({ lacking, survey: expect.stringContaining(survey) })
+  })
+
+  test.each([
+    ['3.5.21', false],
+    ['3.6.18', true],
+  ])('if etcd %s fails on the data of 3.6, that counts as damage: %s', async (installed, isMarked) => {
+    const found = await runOnEmptyHost(`import fs from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { snapshotData } from ${source('control-plane/kubeadm/agent/backups/recovery.ts')}
+import { damageIn } from ${source('control-plane/kubeadm/agent/backups/salvage.ts')}
+import { writeDurably } from ${source('base/system/files.ts')}
+execFileSync('mount', ['-t', 'tmpfs', 'tmpfs', '/opt'])
+await writeDurably('/usr/local/sbin/ctr', '#!/bin/sh\\nexit 127', 0o755)
+await writeDurably('/etc/kubernetes/manifests/etcd.yaml', JSON.stringify({ spec: { containers: [{ image: 'etcd:3.6.4-0' }] } }))
+for (const name of ['etcd', 'etcdctl', 'etcdutl'])
+  await writeDurably('/opt/holdfast/etcd/' + name, '#!/bin/sh\\n[ $1 = --version ] && echo etcd Version: ${installed}', 0o755)
+for (const name of ['etcd/ca.crt', 'apiserver-etcd-client.crt', 'apiserver-etcd-client.key']) await writeDurably('/etc/kubernetes/pki/' + name, '')
+await writeDurably('/var/lib/etcd/member/snap/db', '')
+await writeDurably('/var/lib/etcd/member/wal/0000000000000000-0000000000000000.wal', Buffer.from('${log}', 'base64'))
+const message = await snapshotData({ folder: '/var/lib/etcd' }).catch((error) => error.message)
+console.log(JSON.stringify({ message, damage: await damageIn('/var/lib/etcd') }))`)
+
+    expect(found.damage === 'etcd does not start from a copy of it').toBe(isMarked)
+    expect(found.message).toContain(isMarked ? 'failed to start' : 'etcd 3.6.4')
   })
 
   test('a spare without data needs none', async () => {

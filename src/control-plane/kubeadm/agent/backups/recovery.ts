@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { appendFile, copyFile, rename, rm, rmdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { command } from '../../../../agent/command.ts'
+import { command, etcdToolsFolder } from '../../../../agent/command.ts'
 import { snapshotOf } from '../../../../agent/etcd/standalone.ts'
 import { readIfThere, writeIfChanged } from '../../../../agent/files.ts'
 import { HoldfastError, hasCode } from '../../../../base/errors.ts'
@@ -17,7 +17,7 @@ import { sealedSuffix } from '../../host/leftovers.ts'
 import * as paths from '../../host/paths.ts'
 import { withoutBootstrap } from '../../manifests/etcd-guard.ts'
 import { forgetCluster, refuseUnmounted } from '../master/data-disk.ts'
-import { shortfallMb } from '../master/etcd.ts'
+import { findEtcdTools, shortfallMb } from '../master/etcd.ts'
 import { setAside } from '../master/master.ts'
 import { findMember, hasPods, type Member, requireMember, resumePod, stopPods } from '../master/member.ts'
 import { startKubeVip } from '../master/other-pods.ts'
@@ -68,6 +68,12 @@ async function snapshotWithLog(member: Member, folder: string, original: string)
   } catch (error) {
     if (await logsOwnRemoval(folder, walDir)) return snapshotDatabase(folder)
     if (!hasCode(error, 'etcd-copy-broken')) throw error
+    // Another minor version can fail on sound data.
+    const { lacking } = await findEtcdTools()
+    if (lacking)
+      throw new HoldfastError('member-not-rebuilt', `This host lacks etcd ${lacking}. ${error.message}`, {
+        remedy: `Put etcd, etcdctl and etcdutl of that version into ${etcdToolsFolder}, then rerun the command.`,
+      })
     await markUnusable(original)
     throw new HoldfastError('etcd-copy-broken', error.message, {
       remedy: 'Run `holdfast recover` again. It then treats this data as damaged, and can salvage it.',
