@@ -90,6 +90,21 @@ describe.runIf(isPossible)('on a fake root', () => {
     expect(facts).toEqual({ noProxy: '.internal' })
   })
 
+  test('a name whose DNS server is silent resolves to nothing', async () => {
+    const files = {
+      '/etc/hosts': '',
+      '/etc/nsswitch.conf': 'hosts: dns\n',
+      '/etc/resolv.conf': 'nameserver 127.0.0.1\n',
+    }
+    const listen = `require('dgram').createSocket('udp4').bind(53, '127.0.0.1'); setTimeout(process.exit, 7000)`
+    const setup = `${process.execPath} -e "${listen}" >/dev/null 2>&1 &
+for _ in $(seq 50); do ss -Hlun | grep -q :53 && break; sleep 0.1; done`
+
+    const facts = await readHostFacts(fakeRoot({ ...worker, ...files }, setup), ['serverAddresses'])
+
+    expect(facts.serverAddresses).toEqual([])
+  })
+
   test('a hung systemd leaves only its own facts unknown', async () => {
     const facts = await readHostFacts(fakeRoot({ ...master, ...program('systemctl', 'sleep 60') }))
 

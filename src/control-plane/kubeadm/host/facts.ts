@@ -93,10 +93,13 @@ export const hostFacts = {
         kubeconfigs.map((file) => [file, serverIn(found.get(file))]).filter(([, server]) => server),
       ),
   ),
-  /** What the server in admin.conf, or else in kubelet.conf, resolves to. Empty once Holdfast manages that name. */
+  /**
+   * What the server in admin.conf, or else in kubelet.conf, resolves to. Empty once Holdfast manages that name. By default,
+   * the resolver would wait 5 s for each dead DNS server.
+   */
   serverAddresses: probe(
     `set -f -- $([ -e ${paths.endpointFile} ] || sed -n 's|.* server: "*https://\\([^:"]*\\).*|\\1|p' "$@" 2>/dev/null)
-[ $# = 0 ] || timeout 5 getent ahostsv4 "$1" || [ $? = 2 ]`,
+[ $# = 0 ] || RES_OPTIONS='timeout:1 attempts:2' timeout 10 getent ahostsv4 "$1" || [ $? = 2 ]`,
     (output): string[] => [...new Set(output.match(/^[\d.]+(?=\s)/gm))],
     { args: ['admin.conf', 'kubelet.conf'].map(inKubernetes), waitsFor: 'dns' },
   ),
