@@ -33,6 +33,8 @@ export interface MasterFiles {
   server?: string | undefined
   /** What its /etc/hosts says about that server's name. */
   serverAddress?: string | undefined
+  /** The CAs that its kubeconfigs trust besides the cluster's, as PEM. */
+  otherCas?: string | undefined
   /** Its KubeletConfiguration. */
   kubelet?: string | undefined
   /** Its kubeadm-flags.env. */
@@ -72,6 +74,7 @@ export const masterFilesFormat: Format<MasterFiles> = jsonFormat(
     management: optional(oneOf('none', 'guarded', 'routed')),
     server: optional(string),
     serverAddress: optional(string),
+    otherCas: optional(string),
     kubelet: optional(string),
     kubeletFlags: optional(string),
     hostFiles: optional(carriedFiles),

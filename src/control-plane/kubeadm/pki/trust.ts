@@ -28,12 +28,23 @@ export function withCurrentCopy(
   )
 }
 
-/** Replaces the cluster's CAs. They are recognized by their subjects, which also finds those of an earlier rotation. */
-export function withClusterCas(bundle: string, formerPem: string, nextPem: string): string {
-  const subjects = blocksIn(formerPem + nextPem).map((block) => certificateIn(block)?.subject)
-  const others = blocksIn(bundle).filter((block) => !subjects.includes(certificateIn(block)?.subject))
-  return [...blocksIn(nextPem), ...others].join('')
+/**
+ * A bundle without the cluster's CAs. They are recognized by their subjects, which also finds those of a manual rotation.
+ * @param crossSignedPem from the key history. It names every earlier CA, whose subject may differ from the current one.
+ */
+export function otherCasIn(bundle: string, ownPem: string, crossSignedPem = ''): string {
+  const subjects = [
+    ...blocksIn(ownPem + crossSignedPem).map((block) => certificateIn(block)?.subject),
+    ...blocksIn(crossSignedPem).map((block) => certificateIn(block)?.issuer),
+  ]
+  return blocksIn(bundle)
+    .filter((block) => !subjects.includes(certificateIn(block)?.subject))
+    .join('')
 }
+
+/** Replaces the cluster's CAs. They come first, because kubeadm expects that. */
+export const withClusterCas = (bundle: string, formerPem: string, nextPem: string): string =>
+  joinedBundles(nextPem, otherCasIn(bundle, formerPem + nextPem))
 
 /** Both bundles, without duplicates. */
 export const joinedBundles = (one: string, other: string): string =>

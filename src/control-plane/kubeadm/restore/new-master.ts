@@ -118,6 +118,7 @@ export function newMaster(
   ])
   return {
     ...{ management, hostFiles, kubeadm, missing, files: former.files, issued: former.issued },
+    otherCas: former.otherCas,
     manifests: manifestsOf(lost, host),
     certificatesDir: configuration.certificatesDir,
     endpoint: endpointEntry(lost, host),

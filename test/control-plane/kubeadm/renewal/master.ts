@@ -80,8 +80,11 @@ async function serve(port: number, pair: () => { certPem: string; keyPem: string
 /** @param adminTrusts the CAs in admin.conf, given the cluster's */
 export async function createMaster(adminTrusts = (own: string) => company.certPem + own): Promise<void> {
   execFileSync('ip', ['link', 'set', 'lo', 'up'])
-  const program = join(import.meta.dirname, 'kubeadm.ts')
-  write('/usr/local/sbin/kubeadm', `#!/bin/sh\nexec '${process.execPath}' '${program}' "$@"\n`)
+  const run = (file: string) => `exec '${process.execPath}' '${join(import.meta.dirname, file)}' "$@"`
+  write(
+    '/usr/local/sbin/kubeadm',
+    `#!/bin/sh\n[ "$1" != init ] || ${run('kubeadm-init.ts')}\n${run('kubeadm.ts')}\n`,
+  )
   // No apiserver process listens, so a restart has nothing to wait for.
   write('/usr/local/sbin/ss', '#!/bin/sh\n')
   for (const name of ['ca', 'front-proxy-ca', 'etcd/ca'])

@@ -100,3 +100,30 @@ test.runIf(isPossible)("a rotation replaces only the cluster's CA in kubeconfigs
     scheduler: [next],
   })
 })
+
+test.runIf(isPossible).each([
+  ['embeds it', ''],
+  [
+    'names a file with it',
+    `write('/etc/company.pem', company.certPem)
+    write('admin.conf', read('admin.conf').replace('-data: ' + btoa(company.certPem + own), ': /etc/company.pem'))
+    rmSync('/etc/kubernetes/kubelet.conf')`,
+  ],
+])("a restored master trusts a company's CA at the endpoint if admin.conf %s", async (_, change) => {
+  const { own, other, trusted, problems } = await onMaster(`
+    const { readMasterFiles } = await import(${source('control-plane/kubeadm/agent/backups/master-files.ts')})
+    const { masterFilesFormat } = await import(${source('control-plane/kubeadm/manifests/master-files.ts')})
+    const { rmSync } = await import('node:fs')
+    await createMaster()
+    const own = read('pki/ca.crt')
+    ${change}
+    const former = masterFilesFormat.parse(masterFilesFormat.write(await readMasterFiles('a')), 'a backup')
+    rmSync('/etc/kubernetes', { recursive: true })
+    const manifests = { etcd: '', 'kube-apiserver': '', 'kube-controller-manager': '', 'kube-scheduler': '' }
+    await tasks['place-master']({ ...former, manifests, kubeadm: '' })
+    const trusted = ['admin', 'super-admin', 'kubelet', 'scheduler'].map((name) => trustedBy(name + '.conf'))
+    return { own, other: company.certPem, trusted, problems: await tasks['check-kubeconfigs']({ timeoutMs: 1_000 }) }`)
+
+  expect(problems).toEqual([])
+  expect(trusted).toEqual([[own, other], [own, other], [own, other], [own]])
+})

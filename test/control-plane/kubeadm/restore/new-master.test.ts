@@ -100,3 +100,7 @@ test("an endpoint's name follows the master if /etc/hosts had it, and is left to
   expect(endpointWith('10.0.0.1')).toEqual({ name: 'api.example', address: '10.0.0.9' })
   expect(endpointWith()).toBeUndefined()
 })
+
+test("a new master gets the other CAs that the lost one's kubeconfigs trusted", () => {
+  expect(rebuilt(lostCluster({ former: { otherCas: 'company' } }))[0].otherCas).toBe('company')
+})

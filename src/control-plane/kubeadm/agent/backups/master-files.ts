@@ -34,6 +34,7 @@ import {
   readNeeds,
 } from '../../manifests/needed-files.ts'
 import { readFiles, textOf } from '../files.ts'
+import { readOtherCas } from '../keys/kubeconfigs.ts'
 import { ownManifests } from '../master/static-pods.ts'
 
 /** What a backup needs in order to rebuild this master on another host. */
@@ -70,6 +71,7 @@ export async function readMasterFiles(name: string): Promise<MasterFiles> {
     management: !existsSync(guardFile) ? 'none' : existsSync(endpointFile) ? 'routed' : 'guarded',
     server,
     serverAddress: addressIn(textOf('/etc/hosts') ?? '', hostIn(server)),
+    otherCas: (await readOtherCas()) || undefined,
     kubelet: textOf(kubeletPaths.config),
     kubeletFlags: textOf('/var/lib/kubelet/kubeadm-flags.env'),
     hostFiles: await readHostFiles(),

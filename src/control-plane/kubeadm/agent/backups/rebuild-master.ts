@@ -13,10 +13,10 @@ import { parseKubeconfig } from '../../../../state/pki/kubeconfig.ts'
 import { addressIn, withName } from '../../host/hosts-file.ts'
 import * as paths from '../../host/paths.ts'
 import { type CarriedFile, type Management, textOfFile } from '../../manifests/master-files.ts'
-import { masterFiles } from '../../manifests/needed-files.ts'
+import { masterFiles, masterKubeconfigs } from '../../manifests/needed-files.ts'
 import { placeFiles, writeFiles } from '../files.ts'
 import { keepCrossSigned } from '../keys/key-history.ts'
-import { trustInKubeconfigs } from '../keys/kubeconfigs.ts'
+import { trustAtEndpoint, trustInKubeconfigs } from '../keys/kubeconfigs.ts'
 import { copyEtcdTools } from '../master/etcd.ts'
 import { guardEtcd } from '../master/etcd-guard.ts'
 import { provideImage } from '../master/images.ts'
@@ -36,6 +36,8 @@ export interface NewMaster {
   hostFiles: CarriedFile[]
   /** The lost master's certificates and kubeconfigs, if no new ones can be issued. */
   issued: CarriedFile[] | undefined
+  /** What the endpoint's clients trust besides the cluster's CA. */
+  otherCas: string | undefined
   manifests: Required<Manifests>
   /** The configuration for `kubeadm init`. */
   kubeadm: string
@@ -80,7 +82,7 @@ export async function placeMaster(master: NewMaster): Promise<boolean> {
   }
   const [hasTools] = await Promise.all([
     succeeds(copyEtcdTools()),
-    issued ? reuseCertificates(issued) : issueCertificates(master.kubeadm),
+    issued ? reuseCertificates(issued) : issueCertificates(master),
   ])
   return hasTools
 }
@@ -103,13 +105,14 @@ async function reuseCertificates(issued: readonly CarriedFile[]): Promise<void> 
   if (!existsSync(superAdmin)) await copyFile(inKubernetes('admin.conf'), superAdmin)
 }
 
-async function issueCertificates(configuration: string): Promise<void> {
+async function issueCertificates({ kubeadm, otherCas }: NewMaster): Promise<void> {
   const { kubeconfig, client } = paths.kubeletPaths
   // kubeadm rejects certificates that an earlier attempt issued for other names.
   for (const file of [...masterFiles, kubeconfig]) await rm(file, { force: true })
-  await runPhases(configuration, 'certs all', 'kubeconfig all')
+  await runPhases(kubeadm, 'certs all', 'kubeconfig all')
   await keepCrossSigned()
   await trustInKubeconfigs()
+  await trustAtEndpoint(otherCas, [...masterKubeconfigs, kubeconfig].filter(existsSync))
   // As `kubeadm init` does at its end, so that kubelet uses the certificates that it rotates.
   const text = await readFile(kubeconfig, 'utf8')
   const { cert, key } = parseKubeconfig(text, kubeconfig)

@@ -2,10 +2,14 @@ import { existsSync, readFileSync } from 'node:fs'
 import { messageOf } from '../../../../base/errors.ts'
 import { untilClear } from '../../../../base/until.ts'
 import { kubeApi } from '../../../../kube/api/api.ts'
-import { authoritiesIn, readKubeconfig, withAuthorities } from '../../../../state/pki/kubeconfig.ts'
+import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
+import { authoritiesIn, pemsOf, readKubeconfig, withAuthorities } from '../../../../state/pki/kubeconfig.ts'
+import { certificateIn } from '../../host/certificates.ts'
+import { kubeletPaths } from '../../host/paths.ts'
 import { masterKubeconfigs, nodesAuthority } from '../../manifests/needed-files.ts'
-import { withClusterCas } from '../../pki/trust.ts'
+import { joinedBundles, otherCasIn, withClusterCas } from '../../pki/trust.ts'
 import { replaceText } from '../files.ts'
+import { ownKeyHistory } from './key-history.ts'
 
 /** What a master's kubeconfigs trust, and whether they work. */
 
@@ -24,6 +28,32 @@ export const trusting = (kubeconfig: string, trustedPem: string): string =>
 export async function trustInKubeconfigs(trustedPem = ownCas()): Promise<void> {
   for (const path of ownKubeconfigs())
     await replaceText(path, trusting(readFileSync(path, 'utf8'), trustedPem))
+}
+
+/** The CAs that this master's kubeconfigs trust besides the cluster's. An unusable file is skipped, because it trusts nothing. */
+export async function readOtherCas(): Promise<string> {
+  const bundles = [...masterKubeconfigs, kubeletPaths.kubeconfig].map((path) =>
+    readKubeconfig(path)
+      .then(({ server, ca, caFile }) => pemsOf({ server, ...(ca && { ca }), ...(caFile && { caFile }) }))
+      .then(
+        ({ ca = '' }) => ca,
+        () => '',
+      ),
+  )
+  const all = (await Promise.all(bundles)).reduce(joinedBundles, '')
+  // On a host that joined through such an endpoint, ca.crt also lists the other CAs.
+  return otherCasIn(all, certificateIn(ownCas())?.toString() ?? '', ownKeyHistory().crossSignedPem)
+}
+
+/** Adds CAs to the kubeconfigs that use the same server as admin.conf. kubeadm's new ones trust only the cluster's CA. */
+export async function trustAtEndpoint(otherCas: string | undefined, paths = ownKubeconfigs()): Promise<void> {
+  if (!otherCas) return
+  const { server } = await readKubeconfig(inKubernetes('admin.conf'))
+  for (const path of paths) {
+    if ((await readKubeconfig(path)).server !== server) continue
+    const text = readFileSync(path, 'utf8')
+    await replaceText(path, withAuthorities(text, joinedBundles(authoritiesIn(text), otherCas)))
+  }
 }
 
 /** Sends a request as kubectl would: to the file's own server, with its own CAs. Only authenticated users may read `/api`. */
