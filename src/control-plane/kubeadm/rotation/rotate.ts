@@ -5,7 +5,7 @@ import type { KubeApi } from '../../../kube/api/api.ts'
 import type { ConfigMap } from '../../../kube/api/objects.ts'
 import { writesCniFiles } from '../../../kube/kubeadm/pod-clients.ts'
 import { type CertificatePair, certificateInfo, issueCertificate } from '../../../state/pki/certificates.ts'
-import { withAuthorities } from '../../../state/pki/kubeconfig.ts'
+import { authoritiesIn, withAuthorities } from '../../../state/pki/kubeconfig.ts'
 import type { RotationStage } from '../../../state/pki/rotation.ts'
 import type { AuthorityName } from '../../../state/store/keys.ts'
 import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../../old-keys.ts'
@@ -23,6 +23,7 @@ import {
   restartedBy,
   tokenKeyFiles,
 } from '../pki/rotation-stages.ts'
+import { joinedBundles, otherCasIn } from '../pki/trust.ts'
 import { keepingPodsReady, restartKubelet } from '../steps/kubelet.ts'
 import { restartDaemonSetPods } from '../steps/restart-daemonsets.ts'
 import { restartMaster } from '../steps/restart-master.ts'
@@ -55,7 +56,7 @@ export function kubeadmRotation(context: StepContext, reconnect: () => StepConte
       const texts = await readFiles(host, [keyHistoryFile, ...certificates])
       const { snapshotKeys, hasReplacedTokenKey } = keyHistoryIn(texts.get(keyHistoryFile))
       if (keys === 'ca' && (isForeign || snapshotKeys.length > 0))
-        await publishCas(api, Object.fromEntries(texts))
+        await publishCas(api, Object.fromEntries(texts), isForeign)
       if (keys === 'service-account-key' && (isForeign || hasReplacedTokenKey))
         await replaceOldTokens(api, await host.readFile(tokenKeyFiles.private))
     },
@@ -84,7 +85,7 @@ async function runAction(
   if (action === 'begin') {
     for (const host of hosts) await context.agents.run(host, 'begin-rotation', { keys, files })
   } else if (action === 'end') {
-    if (keys === 'ca') await publishCas(await context.api(), files.retire)
+    if (keys === 'ca') await publishCas(await context.api(), { ...files.trust, ...files.retire })
     for (const host of hosts) await context.agents.run(host, 'end-rotation', { keys })
   } else if (action !== 'renew') {
     await onEach('Update keys on', (own, node) => runStage(own, node, { keys, stage: action, files }))
@@ -103,10 +104,15 @@ async function runAction(
 }
 
 /** @param files a master's files, by path */
-async function publishCas(api: KubeApi, files: Readonly<Record<string, string>>): Promise<void> {
+async function publishCas(
+  api: KubeApi,
+  files: Readonly<Record<string, string>>,
+  isForeign = false,
+): Promise<void> {
   const trusted = (name: AuthorityName) => ({ trustedPem: files[`${authorityFiles[name]}.crt`] ?? '' })
   await forgetOldAuthorities(api, { ca: trusted('ca'), frontProxyCa: trusted('front-proxy-ca') })
-  await publishAuthority(api, trusted('ca').trustedPem)
+  const { crossSignedPem } = keyHistoryIn(files[keyHistoryFile])
+  await publishAuthority(api, trusted('ca').trustedPem, { crossSignedPem, isForeign })
 }
 
 /** The functions below are a rotation's actions on individual hosts. Each is safe to repeat. */
@@ -175,10 +181,21 @@ export async function renewCniTokens({
   if (withToken.length > 0) await restartDaemonSetPods(await api(), withToken, progress, writesCniFiles)
 }
 
-/** Joining nodes get their CA from the `cluster-info` ConfigMap. */
-export async function publishAuthority(api: KubeApi, trustedPem: string): Promise<void> {
+/**
+ * Joining nodes get their CAs from the `cluster-info` ConfigMap, including any that the endpoint needs.
+ * @param isForeign the data is from another backup lineage. If it has none of this cluster's CAs, it keeps none of its own.
+ */
+export async function publishAuthority(
+  api: KubeApi,
+  trustedPem: string,
+  { crossSignedPem, isForeign }: { crossSignedPem?: string; isForeign?: boolean },
+): Promise<void> {
   const path = configMapPath('cluster-info')
   const before = (await api.tryGet<ConfigMap>(path))?.data?.['kubeconfig']
-  const kubeconfig = before && withAuthorities(before, trustedPem)
+  if (!before) return
+  const present = joinedBundles(authoritiesIn(before), '')
+  const others = otherCasIn(present, trustedPem, crossSignedPem)
+  const kept = isForeign && others === present ? '' : others
+  const kubeconfig = withAuthorities(before, joinedBundles(trustedPem, kept))
   if (kubeconfig !== before) await api.patch(path, { data: { kubeconfig } })
 }

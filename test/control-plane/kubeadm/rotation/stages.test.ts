@@ -37,7 +37,7 @@ import {
   issueCertificate,
   verifyPair,
 } from '../../../../src/state/pki/certificates.ts'
-import { parseKubeconfig } from '../../../../src/state/pki/kubeconfig.ts'
+import { authoritiesIn, parseKubeconfig } from '../../../../src/state/pki/kubeconfig.ts'
 import { keyBlocksIn } from '../../../../src/state/pki/token-keys.ts'
 import { manifest } from '../seen.ts'
 import { hostNamed, kubeconfig, masterFiles } from './hosts.ts'
@@ -197,14 +197,37 @@ test('cluster-info gets the new CA once, and keeps its server', async () => {
     patch: async (_, change) => patches.push(change),
   } as never
 
-  await publishAuthority(api, certPem)
-  await publishAuthority(api, certPem)
+  await publishAuthority(api, certPem, { isForeign: true })
+  await publishAuthority(api, certPem, { isForeign: true })
 
   expect(patches).toHaveLength(2)
   expect(parseKubeconfig(patches[1].data.kubeconfig, '')).toEqual({
     ...parseKubeconfig(kubeconfig, ''),
     ca: certPem,
   })
+})
+
+test.each([
+  ['kubernetes', false],
+  ['shop-ca', false],
+  ['shop-ca', true],
+])("cluster-info loses the old CA %s, and keeps a company's (other lineage: %s)", async (name, isForeign) => {
+  const [old, company] = await Promise.all([name, 'company'].map((one) => createAuthority(one)))
+  const present = { ...masterFiles, [nodesAuthority]: old.certPem, [`${authorityFiles.ca}.key`]: old.keyPem }
+  const { trust, retire } = await newRotationFiles('ca', new Map(Object.entries(present)))
+  const { crossSignedPem } = keyHistoryIn(trust[keyHistoryFile])
+  const cluster = { 'certificate-authority-data': btoa(old.certPem + company.certPem) }
+  const patches = [{ data: { kubeconfig: JSON.stringify({ clusters: [{ name: '', cluster }] }) } }]
+  const api = {
+    tryGet: async () => patches.at(-1),
+    patch: async (_, change) => patches.push(change),
+  } as never
+
+  await publishAuthority(api, retire[nodesAuthority], { crossSignedPem, isForeign })
+  await publishAuthority(api, retire[nodesAuthority], { crossSignedPem, isForeign })
+
+  expect(patches).toHaveLength(2)
+  expect(authoritiesIn(patches[1].data.kubeconfig)).toBe(retire[nodesAuthority] + company.certPem)
 })
 
 describe('a cluster that was restored from a mid-rotation backup', () => {
