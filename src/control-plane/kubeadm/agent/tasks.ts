@@ -22,7 +22,7 @@ import { readFiles, writeFiles } from './files.ts'
 import { joinEtcd, keepSpareManifests, standBy, startControlPlane } from './healing/spare.ts'
 import { certify, restoreCertificate } from './keys/certificates.ts'
 import { renewEtcdFiles } from './keys/etcd-files.ts'
-import { checkKubeconfigs } from './keys/kubeconfigs.ts'
+import { checkKubeconfigs, readOtherCas } from './keys/kubeconfigs.ts'
 import { renewCertificates } from './keys/renewal.ts'
 import { beginRotation, endRotation, finishStage, renewNode, trustOnWorker } from './keys/rotation.ts'
 import { followMarks, movePods } from './master/components.ts'
@@ -63,6 +63,7 @@ export const tasks = {
   'restore-certificate': exclusive(restoreCertificate),
   'renew-certificates': exclusive(renewCertificates),
   'check-kubeconfigs': checkKubeconfigs,
+  'read-other-cas': readOtherCas,
   'repair-node': exclusive(rescueNode),
   'end-repair': exclusive(endRescue),
   'restart-certificate-users': exclusive(() => restartCertificateUsers()),

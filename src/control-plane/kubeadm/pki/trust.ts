@@ -46,6 +46,12 @@ export function otherCasIn(bundle: string, ownPem: string, crossSignedPem = ''):
 export const withClusterCas = (bundle: string, formerPem: string, nextPem: string): string =>
   joinedBundles(nextPem, otherCasIn(bundle, formerPem + nextPem))
 
+/** The bundle without the CAs that have the same key as one in `removedPem`. */
+export const withoutCas = (bundle: string, removedPem: string): string =>
+  blocksIn(bundle)
+    .filter((block) => !blocksIn(removedPem).some((removed) => hasSameKey(block, removed)))
+    .join('')
+
 /** Both bundles, without duplicates. */
 export const joinedBundles = (one: string, other: string): string =>
   [...new Set([...blocksIn(one), ...blocksIn(other)])].join('')

@@ -60,7 +60,10 @@ export async function prepareMasters(context: StepContext, names: readonly strin
     .map(inKubernetes)
     .filter((path) => path === keyHistoryFile)
   const keys = await agents.run(model.host, 'read-files', { paths: [...clusterKeys, ...history] })
-  await Promise.all(joining.map(({ host, input }) => agents.run(host, 'prepare-master', { ...input, keys })))
+  const otherCas = await agents.run(model.host, 'read-other-cas')
+  await Promise.all(
+    joining.map(({ host, input }) => agents.run(host, 'prepare-master', { ...input, keys, otherCas })),
+  )
 }
 
 const getsTaint = ({ taints, wanted }: StepContext, { nodes }: ObservedCluster, node: HostNode): boolean =>

@@ -127,3 +127,30 @@ test.runIf(isPossible).each([
   expect(problems).toEqual([])
   expect(trusted).toEqual([[own, other], [own, other], [own, other], [own]])
 })
+
+test.runIf(isPossible)(
+  "a new master trusts a company's CA at the endpoint, but not for its own clients",
+  async () => {
+    const { own, other, served, first, second } = await onMaster(`
+    const { rmSync } = await import('node:fs')
+    await createMaster()
+    const [own, manifest] = [read('pki/ca.crt'), read('manifests/kube-apiserver.yaml')]
+    const request = {
+      keys: await tasks['read-files']({ paths: ['crt', 'key'].map((end) => '/etc/kubernetes/pki/ca.' + end) }),
+      otherCas: await tasks['read-other-cas'](),
+      configuration: { apiVersion: 'kubeadm.k8s.io/v1beta4', kind: 'ClusterConfiguration' },
+      identity: { name: 'b', address: '10.0.0.2', port: 6443 },
+    }
+    // As on a worker, whose ca.crt kubeadm join has copied from cluster-info.
+    rmSync('/etc/kubernetes/manifests/kube-apiserver.yaml')
+    write('pki/ca.crt', own + company.certPem + otherCluster.certPem)
+    const prepare = () => tasks['prepare-master'](request).then(() => ['admin.conf', 'scheduler.conf'].map(trustedBy))
+    const first = await prepare()
+    write('manifests/kube-apiserver.yaml', manifest)
+    return { own, other: company.certPem, first, second: await prepare(), served: [read('pki/ca.crt'), own + otherCluster.certPem] }`)
+
+    expect(first).toEqual([[own, other], [own]])
+    expect(second).toEqual(first)
+    expect(served[0]).toBe(served[1])
+  },
+)

@@ -7,8 +7,8 @@ import { authoritiesIn, pemsOf, readKubeconfig, withAuthorities } from '../../..
 import { certificateIn } from '../../host/certificates.ts'
 import { kubeletPaths } from '../../host/paths.ts'
 import { masterKubeconfigs, nodesAuthority } from '../../manifests/needed-files.ts'
-import { joinedBundles, otherCasIn, withClusterCas } from '../../pki/trust.ts'
-import { replaceText } from '../files.ts'
+import { joinedBundles, otherCasIn, withClusterCas, withoutCas } from '../../pki/trust.ts'
+import { replaceText, textOf } from '../files.ts'
 import { ownKeyHistory } from './key-history.ts'
 
 /** What a master's kubeconfigs trust, and whether they work. */
@@ -54,6 +54,17 @@ export async function trustAtEndpoint(otherCas: string | undefined, paths = ownK
     const text = readFileSync(path, 'utf8')
     await replaceText(path, withAuthorities(text, joinedBundles(authoritiesIn(text), otherCas)))
   }
+}
+
+/**
+ * `kubeadm join` copies all of cluster-info's CAs to ca.crt, and an apiserver accepts client certificates from every CA in
+ * that file. So a new master drops those of the endpoint, unless kubelet reads the file to reach the API.
+ * @param mastersPem the ca.crt of an existing master
+ */
+export async function dropEndpointCas(otherCas: string, mastersPem: string): Promise<void> {
+  const kept = withoutCas(ownCas(), withoutCas(otherCas, mastersPem))
+  if (kept !== joinedBundles(ownCas(), '') && authoritiesIn(textOf(kubeletPaths.kubeconfig) ?? ''))
+    await replaceText(nodesAuthority, kept)
 }
 
 /** Sends a request as kubectl would: to the file's own server, with its own CAs. Only authenticated users may read `/api`. */

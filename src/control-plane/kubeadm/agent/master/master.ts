@@ -4,12 +4,14 @@ import { writeDurably } from '../../../../agent/files.ts'
 import { makeFolder } from '../../../../base/system/files.ts'
 import { masterManifests } from '../../../../core/plan/host-node.ts'
 import { nodeConfiguration } from '../../../../kube/kubeadm/cluster-configuration.ts'
+import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { dataFolderIn, type Manifests } from '../../../../kube/kubeadm/static-pod.ts'
 import * as paths from '../../host/paths.ts'
-import type { CarriedFile } from '../../manifests/master-files.ts'
+import { type CarriedFile, textOfFile } from '../../manifests/master-files.ts'
 import { masterFiles, nodesAuthority } from '../../manifests/needed-files.ts'
 import { placeFiles } from '../files.ts'
 import { keepCrossSigned } from '../keys/key-history.ts'
+import { dropEndpointCas, trustAtEndpoint } from '../keys/kubeconfigs.ts'
 import { useLocalApiserver } from '../node/endpoint.ts'
 import { forgetCluster, refuseUnmounted } from './data-disk.ts'
 import { pinImages } from './images.ts'
@@ -22,8 +24,9 @@ export const workersOwn = (file: string): string => file + paths.replacedSuffix
 /** Installs the cluster keys, and generates this host's certificates and kubeconfigs. Starts nothing. */
 export async function prepareMaster({
   keys,
+  otherCas,
   ...input
-}: KubeadmInput & { keys: readonly CarriedFile[] }): Promise<void> {
+}: KubeadmInput & { keys: readonly CarriedFile[]; otherCas?: string }): Promise<void> {
   // A spare is not ready without its certificates.
   await rm(paths.spareManifests, { recursive: true, force: true })
   // Administrators copy admin.conf to workers.
@@ -32,18 +35,18 @@ export async function prepareMaster({
   // Written before the keys, because it marks this host as one that may have them.
   await writeDurably(paths.kubeadmFile, nodeConfiguration(input.configuration, input.identity))
   await placeFiles(keys.filter(({ path }) => path !== nodesAuthority || !existsSync(path)))
+  const authority = keys.find(({ path }) => path === nodesAuthority)
+  if (otherCas && authority) await dropEndpointCas(otherCas, textOfFile(authority))
   // kubeadm rejects certificates that an earlier attempt issued for other names.
   if (!existsSync(manifestPath('kube-apiserver')))
     for (const file of masterFiles) await rm(file, { force: true })
-  for (const phase of [
-    'certs all',
-    'kubeconfig admin',
-    'kubeconfig controller-manager',
-    'kubeconfig scheduler',
-    // On the first master, kube-vip often mounts it.
-    ...(standbyKubeVip().includes('super-admin.conf') ? ['kubeconfig super-admin'] : []),
-  ])
-    await kubeadm(['init', 'phase', ...phase.split(' ')], input)
+  await kubeadm(['init', 'phase', 'certs', 'all'], input)
+  // On the first master, kube-vip often mounts super-admin.conf.
+  const forKubeVip = standbyKubeVip().includes('super-admin.conf') ? ['super-admin'] : []
+  // kubeadm would only check an existing one, and may reject its other CAs.
+  for (const user of ['admin', 'controller-manager', 'scheduler', ...forKubeVip])
+    if (!existsSync(inKubernetes(`${user}.conf`))) await kubeadm(['init', 'phase', 'kubeconfig', user], input)
+  await trustAtEndpoint(otherCas)
   await keepCrossSigned()
   if (!ownManifests().etcd) await forgetCluster()
 }
