@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { refuseOtherEtcd } from '../../../src/control-plane/kubeadm/etcd/survey-external.ts'
 import { readEtcdService } from '../../../src/control-plane/kubeadm/host/etcd-service.ts'
 import { isPossible } from './empty-host.ts'
 import { fakeRoot, program } from './fake-root.ts'
@@ -28,5 +29,20 @@ describe.runIf(isPossible)("a host's etcd service", () => {
     ['show', 'echo etcd.service enabled', timeOut],
   ])('is unknown if systemctl cannot %s it', async (_, list, show) => {
     await expect(serviceWith(list, show)).rejects.toThrow('Connection timed out')
+  })
+})
+
+describe.runIf(isPossible)('a host without an etcd service', () => {
+  const check = (ss: string) => refuseOtherEtcd(fakeRoot(program('ss', ss)))
+
+  test('counts as reinstalled if nothing listens', async () => {
+    await expect(check('echo LISTEN 0 128 0.0.0.0:22 0.0.0.0:*')).resolves.toBeUndefined()
+  })
+
+  test.each([
+    ['a process listens', 'echo LISTEN 0 128 10.0.0.1:2379 0.0.0.0:*', 'a process on port 2379'],
+    ['its ports are unknown', timeOut, 'Connection timed out'],
+  ])('is refused if %s', async (_, ss, message) => {
+    await expect(check(ss)).rejects.toThrow(message)
   })
 })

@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import { etcdToolsFolder } from '../../../agent/command.ts'
 import { ports } from '../../../base/constants.ts'
 import { HoldfastError } from '../../../base/errors.ts'
+import { readFacts, search } from '../../../base/exec/facts.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { isLoginError, type LoginError } from '../../../base/exec/ssh-errors.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
@@ -11,6 +12,7 @@ import { compareVersions } from '../../../spec/kubernetes-version.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { EtcdService } from '../host/etcd-service.ts'
 import type { ExternalEtcd } from '../host/external-etcd.ts'
+import { hostFacts } from '../host/facts.ts'
 import { manifestPlaces, manifestsFolder, newerEtcdutl, recoveryManifests } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 import { readCopy } from '../revisions/copies.ts'
@@ -117,12 +119,11 @@ function refuseService(id: string, { unit, wrapper, settings }: EtcdService): vo
 }
 
 /** Without these signs, the host was reinstalled, and has nothing to stop or to keep. */
-const findOtherEtcd = `
-ss -Hltn 'sport = :${ports.etcd.main.client}' | sed 's/.*/a process on port ${ports.etcd.main.client}/' | uniq
-ls -d ${manifestsFolder}/etcd.yaml ${dataFolderIn({})}/member 2>/dev/null || :`
-
-async function refuseOtherEtcd(host: SshHost): Promise<void> {
-  const signs = (await host.run(['sh', '-c', findOtherEtcd])).stdout.split('\n').filter(Boolean)
+export async function refuseOtherEtcd(host: Pick<SshHost, 'name' | 'run'>): Promise<void> {
+  const { client } = ports.etcd.main
+  const files = search(`ls -d ${manifestsFolder}/etcd.yaml ${dataFolderIn({})}/member`)
+  const found = await readFacts(host, { ports: hostFacts.ports, files })
+  const signs = [...(found.ports.includes(client) ? [`a process on port ${client}`] : []), ...found.files]
   if (signs.length === 0) return
   throw unsupported(
     `${host.name} has ${andList(signs)}, but no systemd service named etcd* for that member`,
