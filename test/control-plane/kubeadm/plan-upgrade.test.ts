@@ -5,6 +5,7 @@ import { keepingPatch } from '../../../src/control-plane/kubeadm/manifests/kubel
 import { kubeletFiles } from '../../../src/control-plane/kubeadm/observe/installation.ts'
 import { etcdImageTag, withEtcdImage } from '../../../src/control-plane/kubeadm/observe/next-configuration.ts'
 import { upgradePlan } from '../../../src/control-plane/kubeadm/plan/upgrade.ts'
+import { controlPlaneCloudProblems } from '../../../src/control-plane/kubeadm/preflight/cloud-provider.ts'
 import { earlyKubeletProblems } from '../../../src/control-plane/kubeadm/preflight/upgrade.ts'
 import type { ConvertStep } from '../../../src/core/plan/convert.ts'
 import { printed } from './printed.ts'
@@ -382,6 +383,16 @@ describe('--cloud-provider', () => {
     expect(await errorsOf(minor, { facts: { a: { pods } } })).toMatch(
       isRefused ? new RegExp(`^error nodes.a: ${component} on a uses --cloud-provider.*$`) : /^$/,
     )
+  })
+
+  test.each([
+    ['controllerManager', 'kube-controller-manager', 'cloud-provider', 'aws'],
+    ['apiServer', 'kube-apiserver', 'cloud-config', '/etc/kubernetes/cloud.conf'],
+  ] as const)('only in the extraArgs of %s is refused too', (section, component, name, value) => {
+    const configuration = { [section]: { extraArgs: [{ name, value }] } }
+    const problems = controlPlaneCloudProblems('a', { pods: podWith(component, {}), configuration }, '1.33.2')
+
+    expect(problems).toMatchObject([{ message: expect.stringContaining(`${component} on a uses --${name}`) }])
   })
 })
 

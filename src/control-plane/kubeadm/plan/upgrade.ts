@@ -170,7 +170,11 @@ async function examineNode(
       ...(isOwn ? [] : runtimeVersionProblems(name, runtime, version)),
       ...diskSpaceProblems(name, installation),
       ...(etcd ? etcdProblems(name, observed.etcd, { next: etcd, version }) : []),
-      ...controlPlaneCloudProblems(name, observed.facts.get(name)?.pods ?? {}, version),
+      ...controlPlaneCloudProblems(
+        name,
+        { ...observed, pods: observed.facts.get(name)?.pods ?? {} },
+        version,
+      ),
       ...(canAsk && hasUpgradePhases(version) ? await upgradePreflight(host, verb, version) : []),
     ],
   }

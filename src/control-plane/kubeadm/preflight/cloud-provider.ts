@@ -1,7 +1,11 @@
 import { error, type Problem } from '../../../base/errors.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
-import { editCommand } from '../../../kube/kubeadm/cluster-configuration.ts'
-import { flagIn, flagsOf, type Manifests, mainContainer, parsePod } from '../../../kube/kubeadm/static-pod.ts'
+import {
+  type ClusterConfiguration,
+  editCommand,
+  settingsOf,
+} from '../../../kube/kubeadm/cluster-configuration.ts'
+import { flagsOf, type Manifests, mainContainer, parsePod } from '../../../kube/kubeadm/static-pod.ts'
 import { manifestsFolder } from '../host/paths.ts'
 
 /** Components exit if `--cloud-provider` names an in-tree provider that their version lacks or disables. Pure. */
@@ -16,7 +20,7 @@ const removedIn = new Map([
 const allRemovedIn = '1.31.0'
 /** The feature gate `DisableCloudProviders` is on by default, and the apiserver validates its flag. */
 const disabledIn = '1.29.0'
-/** The apiserver no longer has the flag, even for `external`. */
+/** The apiserver no longer has the flag, even for `external`, nor `--cloud-config`. */
 const apiserverFlagRemovedIn = '1.33.0'
 
 export interface CloudProviderUse {
@@ -53,23 +57,32 @@ export function cloudProviderProblems(
   ]
 }
 
-/** For a master's control plane, whose flags an upgrade keeps. */
-export function controlPlaneCloudProblems(name: string, pods: Manifests, version: string): Problem[] {
+/** For a master's control plane. An upgrade keeps the flags of its manifests, and adds those of `extraArgs`. */
+export function controlPlaneCloudProblems(
+  name: string,
+  { pods, configuration }: { pods: Manifests; configuration: ClusterConfiguration },
+  version: string,
+): Problem[] {
   return (['kube-apiserver', 'kube-controller-manager'] as const).flatMap((component) => {
-    const provider = flagIn(pods, component, 'cloud-provider')
+    const pod = pods[component]
     const isApiserver = component === 'kube-apiserver'
-    if (provider === undefined || (isApiserver && compareVersions(version, disabledIn) < 0)) return []
+    if (pod === undefined || (isApiserver && compareVersions(version, disabledIn) < 0)) return []
+    const flags = [
+      ...settingsOf(configuration, component).extraArgs,
+      ...flagsOf(mainContainer(parsePod(pod), component)),
+    ]
+    const valuesOf = (flag: string): string[] => flags.flatMap((one) => (one.name === flag ? one.value : []))
     const place = `${manifestsFolder}/${component}.yaml, and in \`extraArgs\` with ${editCommand}`
-    if (isApiserver && compareVersions(version, apiserverFlagRemovedIn) >= 0)
+    const removed = ['cloud-provider', 'cloud-config'].find((flag) => valuesOf(flag).length > 0)
+    if (isApiserver && removed && compareVersions(version, apiserverFlagRemovedIn) >= 0)
       return error(
         `nodes.${name}`,
-        `${component} on ${name} uses --cloud-provider, so version ${version} would not start`,
-        `Remove the flag, and any --cloud-config, in ${place}.`,
+        `${component} on ${name} uses --${removed}, so version ${version} would not start`,
+        `Remove --cloud-provider and --cloud-config in ${place}.`,
       )
-    const gates = flagsOf(mainContainer(parsePod(pods[component] ?? ''), component))
-      .filter((flag) => flag.name === 'feature-gates')
-      .map(({ value }) => value)
-    const isDisabled = disablesCloudProviders(gates)
-    return cloudProviderProblems(name, { component, provider, isDisabled, place }, version)
+    const isDisabled = disablesCloudProviders(valuesOf('feature-gates'))
+    return [...new Set(valuesOf('cloud-provider'))].flatMap((provider) =>
+      cloudProviderProblems(name, { component, provider, isDisabled, place }, version),
+    )
   })
 }

@@ -19,6 +19,7 @@ import { textOf } from '../files.ts'
 import { ownPause } from '../master/own-state.ts'
 import { isKubeletCrashing } from '../node/kubelet-restarts.ts'
 import { writeKubeletCertificate } from '../rescue.ts'
+import { readOtherCas } from './kubeconfigs.ts'
 
 /** A host with the CA key gives kubelet and the administrators their access to the API back. */
 
@@ -71,7 +72,7 @@ async function createAdminRole(ca: CertificatePair): Promise<void> {
   const { certPem, keyPem } = await issueCertificate(ca, { ...subject, usages: 'client', days: 1 })
   const api = kubeApi({
     server: serverIn(textOf(inKubernetes('admin.conf'))) ?? '',
-    ca: textOf(inKubernetes('pki/ca.crt')) ?? '',
+    ca: `${textOf(inKubernetes('pki/ca.crt'))}\n${await readOtherCas()}`,
     cert: certPem,
     key: keyPem,
   })
