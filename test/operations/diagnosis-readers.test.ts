@@ -3,6 +3,7 @@ import { localHost } from '../../src/base/exec/local.ts'
 import { runProbes } from '../../src/base/exec/probes.ts'
 import { diagnose } from '../../src/core/diagnosis/diagnose.ts'
 import { describeDiagnosis } from '../../src/core/diagnosis/text.ts'
+import { endpointIn } from '../../src/operations/diagnosis/read-cluster.ts'
 import { readHost } from '../../src/operations/diagnosis/read-host.ts'
 import { commandOf, filesOfUnit } from '../../src/operations/diagnosis/units.ts'
 import { mutationsOf } from '../mutations.ts'
@@ -75,4 +76,20 @@ test('garbage in a log, manifest or unit never crashes the diagnosis', async () 
     }
 
   expect(count).toBeGreaterThan(200)
+})
+
+test.each([
+  ['the same apiserver, which was ready for another request', '10.0.0.1', true, ''],
+  ['the same apiserver, which was ready for none', '10.0.0.1', false, '/readyz fails at etcd'],
+  ['another apiserver', '10.0.0.2', true, '/readyz fails at etcd'],
+])('the endpoint fails a check at %s', (_, address, ok, error) => {
+  const failure = { ok: false, text: '[-]etcd failed: reason withheld' }
+  const text = `1 ${btoa(`    server: https://${address}:6443`)} /etc/kubernetes/admin.conf`
+  const first = new Map([['certificates', { ok: true, text }]])
+  const second = new Map([
+    ['endpoint', failure],
+    ['apiserver', ok ? { ok, text: 'ok' } : failure],
+  ])
+
+  expect(endpointIn(first, second, { addresses: ['10.0.0.1'], port: 6443 })?.error).toBe(error)
 })

@@ -221,21 +221,23 @@ function etcdReadiness(second: Answers): string | undefined {
       : errorOf(answer)
 }
 
-export function endpointIn(first: Answers, second: Answers): Endpoint | undefined {
+/** @param own where this host's apiserver listens */
+export function endpointIn(
+  first: Answers,
+  second: Answers,
+  own: { addresses: readonly string[]; port: number | undefined },
+): Endpoint | undefined {
   const server = serverOf(first)
   const resolved = second.has('resolved')
     ? linesOf(second, 'resolved').map((line) => line.replace(/\s.*/, ''))
     : undefined
   const addresses = isIP(server?.host ?? '') ? [server?.host ?? ''] : resolved && [...new Set(resolved)]
-  return (
-    server && {
-      ...server,
-      addresses,
-      error:
-        errorOf(second.get('endpoint')) ||
-        (hasProgram(first, 'kubectl') ? errorOf(second.get('endpoint')) : undefined),
-    }
-  )
+  const isOwn = server?.port === own.port && addresses?.every((one) => own.addresses.includes(one))
+  const error = errorOf(second.get('endpoint'))
+  // On a busy host, an apiserver's checks time out for one request and pass for the next.
+  const isReady = isOwn && error?.startsWith('/readyz') && readinessOf('kube-apiserver', second) === ''
+  const isTested = !!error || hasProgram(first, 'kubectl')
+  return server && { ...server, addresses, error: isReady ? '' : isTested ? error : undefined }
 }
 
 type Member = Etcd['peers'][number]

@@ -225,7 +225,10 @@ function factsOf(found: Survey, read: Awaited<ReturnType<typeof readFiles>>, ask
       etcdServers: found.etcdServers,
       etcdError: cluster.errorOf(asked.get('etcdPort')) || undefined,
     },
-    endpoint: cluster.endpointIn(first, asked),
+    endpoint: cluster.endpointIn(first, asked, {
+      addresses: system.addresses,
+      port: apiserver && pods.portOf(apiserver),
+    }),
   }
 }
 

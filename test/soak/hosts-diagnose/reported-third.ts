@@ -21,10 +21,10 @@ const mountInApiserver = (name: string, folder: string, source: string): string 
     `/^  volumes:$/a\\  - name: ${name}\\n    ${source}`,
   )
 
-/** `hostname` refuses such a name. This setting belongs to the host's own namespace. */
+/** `hostname` refuses such a name, so this calls sethostname(2), in the host's own namespace. */
 const renameWithUnderscores = `${stopApiAndEtcd}
 ${create('/etc/hostname', 'k8s_master_01')}
-echo k8s_master_01 >/proc/sys/kernel/hostname
+perl -e 'my $name = "k8s_master_01"; syscall(${process.arch === 'arm64' ? 161 : 170}, $name, length $name) == 0 or die $!'
 systemctl start kubelet`
 
 /** kubeadm's default endpoint is below /var/run. */
