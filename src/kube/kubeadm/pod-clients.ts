@@ -1,6 +1,6 @@
 import { isIPv6 } from 'node:net'
 import { masterManifests } from '../../core/plan/host-node.ts'
-import type { Pod, PodSpec } from '../api/objects.ts'
+import type { DaemonSet, Pod, PodSpec } from '../api/objects.ts'
 import { masterLabel } from './nodes.ts'
 import { inKubernetes, isWithin, kubeconfigs } from './paths.ts'
 import {
@@ -173,10 +173,12 @@ export const isDaemonSetPod = ({ metadata }: Pod): boolean =>
   metadata?.ownerReferences?.[0]?.kind === 'DaemonSet'
 
 /** Detects any pod network by its CNI hostPath, through which it installs its plugin or configuration. */
-export const isPodNetwork = (pod: Pod): boolean =>
-  isDaemonSetPod(pod) &&
-  !!pod.spec?.hostNetwork &&
-  (pod.spec.volumes ?? []).some(({ hostPath }) => /\/cni(\/|$)/.test(hostPath?.path ?? ''))
+const installsCni = (spec: Pod['spec']): boolean =>
+  !!spec?.hostNetwork && (spec.volumes ?? []).some(({ hostPath }) => /\/cni(\/|$)/.test(hostPath?.path ?? ''))
+
+export const isPodNetwork = (pod: Pod): boolean => isDaemonSetPod(pod) && installsCni(pod.spec)
+
+export const runsPodNetwork = ({ spec }: DaemonSet): boolean => installsCni(spec?.template?.spec)
 
 /** Undefined unless the pod is a control plane static pod. */
 export const componentOf = ({ metadata, spec }: Pod): Component | undefined =>

@@ -1,12 +1,12 @@
 import { type Check, type CheckResult, outcome } from '../../control-plane/checks/check.ts'
 import { runCheck } from '../../control-plane/checks/run.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
-import { isTrue, type Node } from '../../kube/api/objects.ts'
 import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
 import { rookClusterRelease } from '../../spec/charts/presets.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster } from '../operation.ts'
+import { podNetworkErrors } from './pod-network.ts'
 import { readReleases } from './releases.ts'
 
 /** Whether the declared releases are deployed, and their workloads ready. Needs no Helm. */
@@ -62,18 +62,7 @@ async function chartErrors(api: KubeApi, charts: readonly Chart[]): Promise<stri
     }),
   )
   const hasNetwork = charts.some(({ preset }) => preset?.isPodNetwork)
-  return [...problems.flat(), ...(hasNetwork ? await nodesWithoutNetwork(api) : [])]
-}
-
-/** Calico's pods belong to its operator, not to the release. */
-async function nodesWithoutNetwork(api: KubeApi): Promise<string[]> {
-  const { items } = await api.list<Node>('/api/v1/nodes?resourceVersion=0')
-  const lacking = items.filter(
-    (node) =>
-      !isTrue(node, 'Ready') &&
-      node.status?.conditions?.some(({ message }) => /network plugin|cni/i.test(message ?? '')),
-  )
-  return lacking.map(({ metadata }) => `${metadata?.name} has no pod network yet`)
+  return [...problems.flat(), ...(hasNetwork ? await podNetworkErrors(api) : [])]
 }
 
 /** The chart has no pods. Rook's operator starts them. */

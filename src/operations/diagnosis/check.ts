@@ -11,7 +11,7 @@ import { headlineOf, oneLine } from '../../core/diagnosis/text.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { DaemonSet, KubeEvent, Pod } from '../../kube/api/objects.ts'
-import { hasEnded, isPodNetwork } from '../../kube/kubeadm/pod-clients.ts'
+import { hasEnded, runsPodNetwork } from '../../kube/kubeadm/pod-clients.ts'
 import { shortenMessage } from '../../kube/smoke-test/findings.ts'
 import { maxConcurrentRequests } from '../../kube/smoke-test/pods.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
@@ -207,9 +207,8 @@ export async function systemPods({
   objects,
 }: Pick<ApiContext, 'declaration' | 'objects'>): Promise<Pod[]> {
   const namespaces = chartsOf(declaration).flatMap(({ preset, namespace }) => (preset ? namespace : []))
-  const owner = { kind: 'DaemonSet', apiVersion: '', name: '', uid: '' }
   const ofNetworks = (await objects<DaemonSet>('/apis/apps/v1/daemonsets'))
-    .filter(({ spec }) => isPodNetwork({ ...spec?.template, metadata: { ownerReferences: [owner] } }))
+    .filter(runsPodNetwork)
     .flatMap(({ metadata }) => metadata?.namespace ?? [])
   const all = [...new Set(['kube-system', ...namespaces, ...ofNetworks])]
   const pods = await mapLimit(all, maxConcurrentRequests, (one) =>
