@@ -3,6 +3,7 @@ import { fromKubeconfig, isKubeReason } from '../../kube/api/api.ts'
 import type { Node } from '../../kube/api/objects.ts'
 import type { MasterFacts } from '../../kube/config/kubeadm-config.ts'
 import { parseTaint } from '../../kube/succession/user-settings.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import { gate } from '../actions/gate.ts'
 import { command } from '../command.ts'
 import { type AgentContext, kubeletConf } from '../context.ts'
@@ -10,6 +11,7 @@ import { nodeFacts } from '../facts.ts'
 import type { Objects } from '../object-watch.ts'
 import { repeat } from '../scheduler.ts'
 import { isStopped } from '../stopped.ts'
+import { reportingRecreation } from './recreated-node.ts'
 
 /** Time for a newly started kubelet to register itself. */
 const graceMs = 15_000
@@ -49,11 +51,18 @@ export async function keepRegistered(
 }
 
 /** The Node of a machine whose kubelet has its labels and taints as flags. */
-export const declaredNode = (context: AgentContext, nodes: () => Objects<Node> | undefined): OwnNode => ({
-  pollIntervalMs: 2_000,
-  exists: async () => nodes()?.has(context.identity.machineId),
-  prepare: () => wouldRegister(context, admissionTimeoutMs),
-})
+export function declaredNode(context: AgentContext, nodes: () => Objects<Node> | undefined): OwnNode {
+  const { machineId } = context.identity
+  const node: OwnNode = {
+    pollIntervalMs: 2_000,
+    exists: async () => nodes()?.has(machineId),
+    prepare: () => wouldRegister(context, admissionTimeoutMs),
+  }
+  // The new Node has another pod CIDR and none of a plugin's annotations. The built-in network adapts to that.
+  return isPlugin(context.cluster.spec.networking.kind)
+    ? reportingRecreation(context, node, `holdfast delete instance ${machineId}`)
+    : node
+}
 
 /**
  * Dry-runs the registration with kubelet's credentials, against kubelet's apiserver.

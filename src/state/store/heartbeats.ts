@@ -131,5 +131,8 @@ export const copiesPart = 'manifests'
 /** The part of `waiting` that reports an automatic action that was given up, or a pause of over an hour. */
 export const stuckPart = (action: string): string => `automatic ${action}`
 
+/** The part of `waiting` that reports a Node that was registered again while its pods kept their addresses. */
+export const recreatedPart = 'recreated Node'
+
 /** The part of `waiting` that reports an action that a dry run skips. */
 export const dryRunPart = (action: string): string => `dry run of ${action}`

@@ -7,6 +7,7 @@ import {
   workloadsRun,
 } from '../../../src/control-plane/seats/checks/agents.ts'
 import { spaceOnDisks } from '../../../src/control-plane/seats/checks/etcd.ts'
+import { recreatedPart } from '../../../src/state/store/heartbeats.ts'
 import { contextOf, healthy } from './support.ts'
 
 const run = (reportedAt: string) =>
@@ -41,4 +42,15 @@ test.each([
   expect(await agentsReport.run(contextOf(observed))).toMatchObject({ ok: false, reason })
   for (const check of [automaticActions, noManifestCopies, noRepairs, workloadsRun, spaceOnDisks])
     expect(await check.run(contextOf(observed))).toMatchObject({ note: 'not-checked', reason })
+})
+
+test('a machine whose Node was recreated fails a check, with the remedy of its agent', async () => {
+  const observed = healthy()
+  const waiting = { [recreatedPart]: 'replace it' }
+  observed.heartbeats['nodes-1'] = { machine: 'nodes-1', at: new Date().toISOString(), waiting }
+
+  expect(await automaticActions.run(contextOf(observed))).toMatchObject({
+    ok: false,
+    reason: expect.stringMatching(/nodes-1.*replace it/),
+  })
 })

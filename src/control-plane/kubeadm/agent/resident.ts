@@ -16,6 +16,7 @@ import { keepNetwork } from '../../../agent/node/keep-network.ts'
 import { keepRules } from '../../../agent/node/keep-rules.ts'
 import { ownApi } from '../../../agent/node/own-api.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
+import { reportingRecreation } from '../../../agent/node/recreated-node.ts'
 import { keepRegistered } from '../../../agent/node/registration.ts'
 import { collectGarbage, feedWatchdog, print, reportWaiting } from '../../../agent/program.ts'
 import { repeat } from '../../../agent/scheduler.ts'
@@ -66,12 +67,11 @@ async function manageHost(settings: AgentSettings, cluster: ClusterSpec): Promis
   keepNetwork(context, { routesServices: hasPodNetwork })
   keepRules(() => ownReservations(settings.address, cluster))
   if (hasPodNetwork || hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
-  // The presets for Cilium and Flannel use the pod CIDR.
+  const ownNode = hostNode({ name: node, role, hasPlugin: !hasPodNetwork }, isVoter)
+  // The presets for Cilium and Flannel use the pod CIDR, which the recreated Node keeps.
   const mayHaveOwnRanges = ['cni', 'calico'].includes(cluster.spec.networking.kind)
-  void keepRegistered(
-    context,
-    hostNode({ name: node, role, hasPlugin: !hasPodNetwork, mayHaveOwnRanges }, isVoter),
-  )
+  const reboot = `holdfast host reboot ${node}`
+  void keepRegistered(context, mayHaveOwnRanges ? reportingRecreation(context, ownNode, reboot) : ownNode)
   void publishHostReport({ ...settings, role })
   await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), node)])
   const { loops, healer } = listLoops(settings, role, cluster, workloads)

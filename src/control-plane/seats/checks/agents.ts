@@ -6,6 +6,7 @@ import {
   dryRunPart,
   type Heartbeat,
   inUnits,
+  recreatedPart,
   repairDuty,
   repairsIn,
   stuckPart,
@@ -80,7 +81,7 @@ export const noRepairs: Check = {
   },
 }
 
-/** What agents have given up, or would do without a dry run. */
+/** What agents have given up or cannot finish, and what they would do without a dry run. */
 export const automaticActions: Check = {
   name: 'actions',
   title: 'Agents act on what they find',
@@ -88,7 +89,7 @@ export const automaticActions: Check = {
     const { reports, unchecked } = await agentReports(context)
     const notes = reports.flatMap(({ machine, waiting }) =>
       Object.entries(waiting).flatMap(([part, why]) =>
-        part.startsWith(stuckPart('')) || part.startsWith(dryRunPart(''))
+        part.startsWith(stuckPart('')) || part.startsWith(dryRunPart('')) || part === recreatedPart
           ? `${machine}: ${part}: ${why}`
           : [],
       ),

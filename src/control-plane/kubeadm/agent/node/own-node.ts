@@ -1,8 +1,5 @@
-import { existsSync } from 'node:fs'
-import { writeDurably } from '../../../../agent/files.ts'
 import { ownApi } from '../../../../agent/node/own-api.ts'
 import type { OwnNode } from '../../../../agent/node/registration.ts'
-import { reportWaiting } from '../../../../agent/program.ts'
 import { retry } from '../../../../base/until.ts'
 import { isKubeReason } from '../../../../kube/api/api.ts'
 import type { Node } from '../../../../kube/api/objects.ts'
@@ -15,20 +12,11 @@ import { isActive } from '../master/static-pods.ts'
 /** After this time, a deleted Node's pod CIDR may have been reassigned. */
 const podCidrKeptMs = 2 * 60_000
 
-/** A reboot removes it. */
-const recreatedFile = '/run/holdfast/node-recreated'
-
-/** Cilium and Calico keep a node's ranges in objects of their own, and free them when its Node is deleted. */
-const recreatedWarning = (name: string): string =>
-  `its Node was recreated, so the pod network may give its pods' addresses to others. Run \`holdfast host reboot ${name}\``
-
 interface Host {
   name: string
   role: AgentSettings['role']
   /** A network plugin may depend on the Node's pod CIDR and annotations. The built-in network adapts to a new CIDR. */
   hasPlugin: boolean
-  /** It may take its ranges from somewhere other than the Node's pod CIDR. */
-  mayHaveOwnRanges: boolean
 }
 
 /**
@@ -45,7 +33,6 @@ export function hostNode(host: Host, isVoter: () => Promise<boolean>): OwnNode {
   return {
     pollIntervalMs: 5_000,
     async exists() {
-      reportWaiting('recreated Node', existsSync(recreatedFile) ? recreatedWarning(name) : undefined)
       try {
         const found = await (await asKubelet()).tryGet<Node>(`/api/v1/nodes/${name}`)
         if (found)
@@ -72,7 +59,6 @@ export function hostNode(host: Host, isVoter: () => Promise<boolean>): OwnNode {
       try {
         if (!last) await api.create('/api/v1/nodes?dryRun=All', { metadata: { name } })
         const created = last && (await api.create<Node>('/api/v1/nodes', last.node))
-        if (created && host.mayHaveOwnRanges) await writeDurably(recreatedFile, '').catch(() => {})
         if (created && last?.isCordoned)
           await retry(async () => cordon(api, await api.get(`/api/v1/nodes/${name}`)), attempts)
         return true
