@@ -1,4 +1,5 @@
 import { sha256Of } from '../../base/digest.ts'
+import { readFacts, search } from '../../base/exec/facts.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { ComponentName } from '../../core/quorum/components.ts'
 import { apiserverFolder, renderApiserverFiles } from '../../kube/config/apiserver-files.ts'
@@ -9,6 +10,7 @@ import { nextSecretsKeys, readSecretsKeys, secretsKeysFormat } from '../../state
 import { nextTokenKeys, parseTokenKeys, type TokenKeys } from '../../state/pki/token-keys.ts'
 import { keys } from '../../state/store/keys.ts'
 import { forgetOldAuthorities, replaceOldTokens } from '../old-keys.ts'
+import { renewCniTokens } from '../restart-daemonsets.ts'
 import type { KeyRotation, RotationRunner, RotationTask } from '../rotation.ts'
 import type { SeatCluster } from './checks/checks.ts'
 import { follow } from './follow.ts'
@@ -78,9 +80,12 @@ async function planSigningKey(at: SeatCluster): Promise<RotationTask[]> {
 async function renewTokens(at: SeatCluster, { withApi, step }: RotationRunner): Promise<void> {
   await withApi(async (api) => replaceOldTokens(api, (await signingKeys(at)).privatePem))
   for (const { id } of (await machinesOf(at)).all)
-    await step(`Restart the kubelet on ${id}`, async () =>
-      (await at.cloud.host(id)).run(['systemctl', 'try-restart', 'kubelet']),
-    )
+    await step(`Restart the kubelet on ${id}`, async (progress) => {
+      const host = await at.cloud.host(id)
+      await host.run(['systemctl', 'try-restart', 'kubelet'])
+      const { cniFiles } = await readFacts(host, { cniFiles: search('ls /etc/cni/net.d') })
+      await withApi((api) => renewCniTokens(api, [{ name: id, cniFiles }], progress))
+    })
 }
 
 async function planEncryptionKey(at: SeatCluster): Promise<RotationTask[]> {

@@ -9,7 +9,7 @@ import { addressIn } from '../../../src/control-plane/kubeadm/host/hosts-file.ts
 import { withRunningSettings } from '../../../src/control-plane/kubeadm/observe/api-clients.ts'
 import { changeOf, clientProblems } from '../../../src/control-plane/kubeadm/preflight/api-clients.ts'
 import { refusals } from '../../../src/control-plane/kubeadm/preflight/cluster.ts'
-import { restartDaemonSetPods } from '../../../src/control-plane/kubeadm/steps/restart-daemonsets.ts'
+import { restartDaemonSetPods } from '../../../src/control-plane/restart-daemonsets.ts'
 import { apiRoute, certificateNames } from '../../../src/core/plan/api-route.ts'
 import { planConversion } from '../../../src/core/plan/convert.ts'
 import { masterLabel } from '../../../src/kube/kubeadm/nodes.ts'

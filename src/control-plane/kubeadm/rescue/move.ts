@@ -6,10 +6,10 @@ import { isPodNetwork, reusesKubeconfig } from '../../../kube/kubeadm/pod-client
 import { flagIn, hostIn } from '../../../kube/kubeadm/static-pod.ts'
 import { andList, truncated } from '../../../spec/nearest.ts'
 import type { Rescue, RescueStep } from '../../control-plane.ts'
+import { restartDaemonSetPods } from '../../restart-daemonsets.ts'
 import { readHostFacts } from '../host/facts.ts'
 import { configMapPath } from '../observe/observe.ts'
 import type { Move } from '../revisions/moves.ts'
-import { restartDaemonSetPods } from '../steps/restart-daemonsets.ts'
 import { movedFiles, moveOf, movePaths, withMoves } from './moved-files.ts'
 import { isMaster, observeForRescue, type RescueHost } from './observe.ts'
 import {

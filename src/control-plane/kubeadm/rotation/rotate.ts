@@ -3,12 +3,12 @@ import { once } from '../../../base/once.ts'
 import type { HostNode } from '../../../core/plan/host-node.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import type { ConfigMap } from '../../../kube/api/objects.ts'
-import { writesCniFiles } from '../../../kube/kubeadm/pod-clients.ts'
 import { type CertificatePair, certificateInfo, issueCertificate } from '../../../state/pki/certificates.ts'
 import { withAuthorities } from '../../../state/pki/kubeconfig.ts'
 import type { RotationStage } from '../../../state/pki/rotation.ts'
 import type { AuthorityName } from '../../../state/store/keys.ts'
 import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../../old-keys.ts'
+import { renewCniTokens, restartDaemonSetPods } from '../../restart-daemonsets.ts'
 import type { KeyRotation, RotationAction, RotationRunner, RotationTask } from '../../rotation.ts'
 import { balancerIdentity, keyHistoryFile, kubeletPaths } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
@@ -24,7 +24,6 @@ import {
   tokenKeyFiles,
 } from '../pki/rotation-stages.ts'
 import { keepingPodsReady, restartKubelet } from '../steps/kubelet.ts'
-import { restartDaemonSetPods } from '../steps/restart-daemonsets.ts'
 import { restartMaster } from '../steps/restart-master.ts'
 import { connected, type StepContext } from '../steps/step-context.ts'
 import { holdsKeys, observeRotation } from './observe.ts'
@@ -98,7 +97,9 @@ async function runAction(
   } else if (keys === 'service-account-key') {
     await replaceOldTokens(await context.api(), files.sign[tokenKeyFiles.private] ?? '')
     await onEach('Restart the kubelet on', (own, node) => restartKubelet(own, connected(own, node)))
-    await renewCniTokens(context)
+    const { nodes: current, facts } = await context.observe()
+    const withFiles = current.map((node) => ({ ...node, cniFiles: facts.get(node.name)?.cniFiles ?? [] }))
+    await renewCniTokens(await context.api(), withFiles, context.progress)
   }
 }
 
@@ -156,23 +157,6 @@ async function renewNode(context: StepContext, node: HostNode, ca: CertificatePa
   await keepingPodsReady(context, one, () =>
     context.agents.run(one.host, 'renew-node', { node: node.name, caPem: ca.certPem, pems }),
   )
-}
-
-/**
- * Calico and Multus give their CNI plugins a kubeconfig with a token, and may renew it only after hours, or never. Once
- * that token is rejected, no pod can start or terminate. Their DaemonSets write a new one at startup.
- */
-export async function renewCniTokens({
-  observe,
-  api,
-  progress,
-}: Pick<StepContext, 'observe' | 'api' | 'progress'>): Promise<void> {
-  const { nodes, facts } = await observe()
-  // As in calico-kubeconfig and multus.d/multus.kubeconfig.
-  const withToken = nodes.filter(({ name }) =>
-    facts.get(name)?.cniFiles.some((file) => /kubeconfig$|\.d$/.test(file)),
-  )
-  if (withToken.length > 0) await restartDaemonSetPods(await api(), withToken, progress, writesCniFiles)
 }
 
 /** Joining nodes get their CA from the `cluster-info` ConfigMap. */

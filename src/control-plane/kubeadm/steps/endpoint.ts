@@ -20,12 +20,12 @@ import {
   writeClusterConfiguration,
 } from '../../../kube/kubeadm/cluster-configuration.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
+import { restartDaemonSetPods } from '../../restart-daemonsets.ts'
 import { masterPortFor, startGateway, stopGateway } from '../balancer/gateway.ts'
 import { urlOf } from '../observe/endpoint-choice.ts'
 import { configMapPath, type ObservedCluster } from '../observe/observe.ts'
 import { checkBalancer, startBalancer, stopBalancer } from './balancer.ts'
 import { pointKubelet, restartKubelet } from './kubelet.ts'
-import { restartDaemonSetPods } from './restart-daemonsets.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext } from './step-context.ts'
 
 export const kubeProxyOn = (node: string): string =>

@@ -1,14 +1,18 @@
-import { messageOf } from '../../../base/errors.ts'
-import { untilClear } from '../../../base/until.ts'
-import type { HostNode } from '../../../core/plan/host-node.ts'
-import type { KubeApi } from '../../../kube/api/api.ts'
-import { isReady, type Pod } from '../../../kube/api/objects.ts'
+import { messageOf } from '../base/errors.ts'
+import { untilClear } from '../base/until.ts'
+import type { HostNode } from '../core/plan/host-node.ts'
+import type { KubeApi } from '../kube/api/api.ts'
+import { isReady, type Pod } from '../kube/api/objects.ts'
 import {
   hasEnded,
   isDaemonSetPod,
   reusesKubeconfig,
   workloadName,
-} from '../../../kube/kubeadm/pod-clients.ts'
+  writesCniFiles,
+} from '../kube/kubeadm/pod-clients.ts'
+
+type PodApi = Pick<KubeApi, 'each' | 'list' | 'delete'>
+type PodHost = Pick<HostNode, 'name' | 'notReady'>
 
 const waitOptions = { timeoutMs: 5 * 60_000, everyMs: 500 }
 
@@ -19,8 +23,8 @@ const waitOptions = { timeoutMs: 5 * 60_000, everyMs: 500 }
  * @throws Error if a pod that was ready does not come back. The remaining pods are left running.
  */
 export async function restartDaemonSetPods(
-  api: Pick<KubeApi, 'each' | 'list' | 'delete'>,
-  nodes: readonly Pick<HostNode, 'name' | 'notReady'>[],
+  api: PodApi,
+  nodes: readonly PodHost[],
   progress: (detail: string) => void,
   isDue: (pod: Pod) => boolean = reusesKubeconfig,
 ): Promise<void> {
@@ -44,4 +48,19 @@ export async function restartDaemonSetPods(
     const reason = isReady(pod) ? await untilClear(() => obstacle().catch(messageOf), waitOptions) : undefined
     if (reason) throw new Error(`${name} did not come back on ${node}: ${reason}`)
   }
+}
+
+/**
+ * Calico and Multus give their CNI plugins a kubeconfig with a token, and may renew it only after hours, or never. Once
+ * that token is rejected, no pod can start or terminate. Their DaemonSets write a new one at startup.
+ * @param nodes each with the names in its /etc/cni/net.d
+ */
+export async function renewCniTokens(
+  api: PodApi,
+  nodes: readonly (PodHost & { cniFiles: readonly string[] })[],
+  progress: (detail: string) => void,
+): Promise<void> {
+  // As in calico-kubeconfig and multus.d/multus.kubeconfig.
+  const withToken = nodes.filter(({ cniFiles }) => cniFiles.some((file) => /kubeconfig$|\.d$/.test(file)))
+  if (withToken.length > 0) await restartDaemonSetPods(api, withToken, progress, writesCniFiles)
 }
