@@ -52,6 +52,19 @@ describe('a drain ends', () => {
     expect(cluster.evicted).toEqual(['db-0'])
   })
 
+  test('with a pod that tolerates the cordon, and so is replaced on the same node', async () => {
+    const spec = { tolerations: [{ operator: 'Exists' }] }
+    cluster.add('typha-0', { spec })
+    cluster.onEviction = (pod) => {
+      cluster.remove(pod)
+      cluster.add(`typha-${cluster.evicted.length + 1}`, { spec })
+    }
+
+    await drain()
+
+    expect(cluster.evicted).toEqual(['typha-0'])
+  })
+
   test('as soon as a pod with a finalizer has stopped', async () => {
     const pod = cluster.add('web')
     cluster.onEviction = () => {}
