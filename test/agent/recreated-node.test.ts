@@ -2,8 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { reportingRecreation } from '../../src/agent/node/recreated-node.ts'
-import { declaredNode } from '../../src/agent/node/registration.ts'
+import { declaredNode, reportingRecreation } from '../../src/agent/node/registration.ts'
 import { recreatedPart } from '../../src/state/store/heartbeats.ts'
 
 function machine() {

@@ -1,17 +1,19 @@
+import { existsSync } from 'node:fs'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { fromKubeconfig, isKubeReason } from '../../kube/api/api.ts'
 import type { Node } from '../../kube/api/objects.ts'
 import type { MasterFacts } from '../../kube/config/kubeadm-config.ts'
 import { parseTaint } from '../../kube/succession/user-settings.ts'
 import { isPlugin } from '../../spec/networking.ts'
+import { recreatedPart } from '../../state/store/heartbeats.ts'
 import { gate } from '../actions/gate.ts'
 import { command } from '../command.ts'
 import { type AgentContext, kubeletConf } from '../context.ts'
 import { nodeFacts } from '../facts.ts'
+import { writeDurably } from '../files.ts'
 import type { Objects } from '../object-watch.ts'
 import { repeat } from '../scheduler.ts'
 import { isStopped } from '../stopped.ts'
-import { reportingRecreation } from './recreated-node.ts'
 
 /** Time for a newly started kubelet to register itself. */
 const graceMs = 15_000
@@ -48,6 +50,40 @@ export async function keepRegistered(
     await gate.attempt('register-node', isMissing ? { reason, prepare: node.prepare, act } : undefined)
     if (isMissing) throw new Error(reason)
   })
+}
+
+/** A reboot removes it. */
+const recreatedFile = '/run/holdfast/node-recreated'
+
+/**
+ * A pod network may free a deleted Node's address ranges while its pods still use them. So once the Node has to be
+ * registered again, this reports it until the machine reboots.
+ * @param remedy a command that restarts all pods of the machine
+ * @action register-node
+ */
+export function reportingRecreation(
+  { reportWaiting }: Pick<AgentContext, 'reportWaiting'>,
+  node: OwnNode,
+  remedy: string,
+  file = recreatedFile,
+): OwnNode {
+  const warning = `its Node was recreated, so the pod network may give its pods' addresses to others. Run \`${remedy}\``
+  let wasSeen = false
+  return {
+    ...node,
+    async exists() {
+      reportWaiting(recreatedPart, existsSync(file) ? warning : undefined)
+      const exists = await node.exists()
+      wasSeen ||= exists === true
+      return exists
+    },
+    async prepare() {
+      const isDue = await node.prepare()
+      // A full /run must not keep the Node from returning.
+      if (isDue && wasSeen) await writeDurably(file, '').catch(() => {})
+      return isDue
+    },
+  }
 }
 
 /** The Node of a machine whose kubelet has its labels and taints as flags. */
