@@ -69,6 +69,10 @@ export const errorCodes = {
       notReady,
       'a replacement stopped because a new machine is unhealthy or etcd would lose quorum, or `host reboot` stopped because another host is down',
     ],
+    'storage-degraded': [
+      notReady,
+      "a node was not taken down, because [Ceph's data is degraded](charts.md#changes-wait-for-ceph) or its state is unknown",
+    ],
     'drain-not-finished': 'pods cannot be evicted; the message identifies the disruption budget or webhook',
     'member-not-removed': 'a master could not be removed from etcd',
     'not-defragmented': 'an etcd member is not responding',

@@ -1,3 +1,5 @@
+import type { CephPool, Osd } from './ceph/pools.ts'
+
 /** The inputs of `dataLoss`. They are here because the Kubernetes client and the plans do not import each other. */
 
 /** Why facts could not be read. */
@@ -54,6 +56,8 @@ export interface NodeData {
   volumes: readonly StoredVolume[]
   pods: readonly StoredPod[]
   daemons: readonly StorageDaemon[]
+  /** Only if one of the nodes has an OSD. `osds` has those of every node. */
+  ceph?: { pools: readonly CephPool[]; osds: readonly Osd[] }
   /** The PVCs that Nodes own directly. */
   claims?: readonly OwnedClaim[]
 }

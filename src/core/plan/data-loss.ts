@@ -1,6 +1,7 @@
 import { andList, truncated } from '../../spec/nearest.ts'
 import type { InstanceGroupSpec } from '../../spec/types.ts'
 import { valueAt } from '../../spec/value-at.ts'
+import { losesDataWith } from '../ceph/pools.ts'
 import type { NamedObject, NodeData, OwnedClaim, StoredVolume, Unknown } from '../stored-data.ts'
 
 /** A machine is terminated. `readNodeData` gives `data`. */
@@ -46,6 +47,7 @@ const words = {
   'daemon-path': ['the per-node directory', 'the per-node directories'],
   'ceph-monitor': ['the Ceph monitor', 'the Ceph monitors'],
   'ceph-osd': ['the Ceph OSD', 'the Ceph OSDs'],
+  'ceph-pool': ['data that no other node can rebuild in'],
   'longhorn-replica': ['the Longhorn replica', 'the Longhorn replicas'],
   ceph: ['the Ceph data in'],
   claim: ['the PVC', 'the PVCs'],
@@ -127,7 +129,7 @@ const byDraining = ({ drained, claims }: Drain): Loss[] =>
       ),
   )
 
-function onNode(node: string, { volumes, daemons, pods }: NodeData): Loss[] {
+function onNode(node: string, { volumes, daemons, pods, ceph }: NodeData): Loss[] {
   const own = pods.filter((pod) => pod.node === node)
   const mounted = own.flatMap(({ claims }) => claims)
   const claims = volumes.flatMap((volume): Loss[] => {
@@ -141,9 +143,11 @@ function onNode(node: string, { volumes, daemons, pods }: NodeData): Loss[] {
     if (!owners.includes('DaemonSet') && !owners.includes('Node')) return lossesOf('host-path', paths)
     return isNodeAgent(name.split('/')[0], spec) ? [] : lossesOf('daemon-path', paths)
   })
+  const pools = ceph?.pools.filter((pool) => losesDataWith(pool, ceph.osds, node)) ?? []
   return [
     ...claims,
     ...daemons.filter((one) => one.node === node).map(({ kind, name }) => ({ kind, name })),
+    ...lossesOf('ceph-pool', [...new Set(pools.map(({ owner }) => owner))]),
     ...folders,
   ]
 }

@@ -37,6 +37,8 @@ export interface DrillContext {
   nodeAddresses?: () => Promise<Record<string, string[]>>
   /** Describes the data that a kill would delete on each of these machines. */
   lossesOn?: (machines: readonly Machine[]) => Promise<Losses>
+  /** Waits for a new report on the cluster's storage, and says why it could not take a fault. */
+  whyStorageIsDegraded?: () => Promise<string | undefined>
   /** Set only on existing hosts with healing enabled. */
   healing?: HostHealing
   /** Default: the function in pace.ts. */

@@ -13,7 +13,7 @@ import { keepObserving, observeAndReport, untilSteady } from './observe.ts'
 import { measureCapacity, paceFor } from './pace.ts'
 import { shownUrl, startProbe } from './probe.ts'
 import { deleteNamespace, type MasterReadBack, readBack } from './readback.ts'
-import { isRefusal, nextEpisode, refuseIfDegraded } from './schedule.ts'
+import { isRefusal, nextEpisode, refuseIfDegraded, refuseIfStorageIsDegraded } from './schedule.ts'
 import { type Sample, sampleOf } from './timeline.ts'
 import { verdict } from './verdict.ts'
 
@@ -29,6 +29,7 @@ const maxRequests = 40_000
  */
 export async function runDrill(given: DrillContext, request: DrillRequest, report: Report): Promise<Outcome> {
   await refuseIfDegraded(given, request)
+  await refuseIfStorageIsDegraded(given, request)
   const { kubeconfig, namespace = newNamespace() } = given
   const target = await apiTarget(kubeconfig)
   // A dry run, so that a drill without a victim is refused before anything is created.
@@ -136,7 +137,8 @@ async function runEpisodes(
     nowMs() < endMs && !last.stoppedEarly && !last.missing && !last.isProbeDown
   for (let last: EpisodeResult | undefined, refusals = 0; !last || mayGoOn(last); last = all.at(-1)) {
     // A machine may refuse a fault, and the cluster may briefly appear degraded.
-    await one().then(
+    const allowed = last ? refuseIfStorageIsDegraded(context, request) : Promise.resolve()
+    await allowed.then(one).then(
       (injected) => all.push(injected),
       async (error: unknown) => {
         if (!isRefusal(error) || (all.length === 0 && ++refusals > 10)) throw error

@@ -50,6 +50,13 @@ export async function refuseIfDegraded(context: DrillContext, request: DrillRequ
   await until(isStrong, { timeoutMs: leasesTimeoutMs, everyMs: observeEveryMs })
 }
 
+/** @throws HoldfastError `drill-refused` */
+export async function refuseIfStorageIsDegraded(context: DrillContext, request: DrillRequest): Promise<void> {
+  const reason = context.force ? undefined : await context.whyStorageIsDegraded?.()
+  if (reason !== undefined)
+    throw refusal(context.cluster, { name: nameOf(request) }, reason, 'Wait until Ceph has recovered')
+}
+
 /**
  * Chooses the next fault and its victims. Pure except for `request.random`.
  * @param spared see `Choice`

@@ -1,3 +1,4 @@
+import { poolResources, rookGroup } from '../../kube/api/ceph.ts'
 import { routeKinds } from '../../kube/scheduling/routes.ts'
 
 /** The permissions that an inspection needs. Pure. */
@@ -31,6 +32,7 @@ export function inspectorRole({ exec }: { exec: boolean }): object {
       rule('autoscaling', ['horizontalpodautoscalers'], 'list'),
       rule('networking.k8s.io', ['ingresses'], 'list'),
       ...routeKinds.map(({ group, resource }) => rule(group, [resource], 'list')),
+      rule(rookGroup, [...poolResources], 'list'),
       rule('storage.k8s.io', ['csidrivers', 'csinodes'], 'list'),
       { nonResourceURLs: ['/metrics', '/version'], verbs: ['get'] },
       // The apiserver also requires `create` when a GET is upgraded to an exec.

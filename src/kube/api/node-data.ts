@@ -1,4 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
+import type { Osd } from '../../core/ceph/pools.ts'
 import { isExpiring } from '../../core/plan/recycle-bin.ts'
 import { whyItStays } from '../../core/plan/volume-history.ts'
 import type {
@@ -10,6 +11,7 @@ import type {
   Unknown,
 } from '../../core/stored-data.ts'
 import { type KubeApi, KubeApiError, type KubeObject } from './api.ts'
+import { readCephPools } from './ceph.ts'
 import { collect } from './collect.ts'
 import { type LabelSelector, matches } from './label-selector.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod, PodSpec } from './objects.ts'
@@ -62,7 +64,9 @@ export async function readNodeData(api: Reader, names: readonly string[]): Promi
     // After the volumes, so that a bound volume's PVC is missing only if it has been deleted.
     const { wanted, owned } = await readClaims(api, pods)
     const volumes = found.filter(({ claim = '', goesWithClaim }) => !goesWithClaim || wanted.has(claim))
-    return { volumes: await withUnplaced(api, volumes), pods, daemons, claims: owned }
+    const hasOsds = daemons.some(({ kind }) => kind === 'ceph-osd')
+    const ceph = hasOsds && { ceph: { pools: await readCephPools(api), osds: await readOsds(api, nodes) } }
+    return { volumes: await withUnplaced(api, volumes), pods, daemons, claims: owned, ...ceph }
   } catch (error) {
     return { unknown: messageOf(error).split('\n')[0] ?? '' }
   }
@@ -210,6 +214,10 @@ const claimsOf = ({ metadata, spec }: Pod): string[] =>
     claim ? [`${metadata?.namespace}/${claim.claimName}`] : [],
   )
 
+/** Their directories under `dataDirHostPath` hold logs and sockets, or belong to what `readDaemons` finds. */
+const isOfRook = ({ metadata }: Pod): boolean =>
+  /^rook-ceph-(mon|osd|osd-prepare|mgr|mds|rgw|crashcollector|exporter)$/.test(metadata?.labels?.['app'] ?? '')
+
 function podOf(pod: Pod, nodes: Nodes): FoundPod[] {
   const { metadata: { name, namespace, ownerReferences = [] } = {}, spec = { containers: [] } } = pod
   const { volumes = [], containers, initContainers = [] } = spec
@@ -222,7 +230,7 @@ function podOf(pod: Pod, nodes: Nodes): FoundPod[] {
       volume.ephemeral ? [`${namespace}/${name}-${volume.name}`] : [],
     ),
     spec: {
-      volumes: volumes.filter(({ hostPath }) => hostPath),
+      volumes: volumes.filter(({ hostPath }) => hostPath && !isOfRook(pod)),
       containers: [...containers, ...initContainers].map(({ volumeMounts }) => ({ volumeMounts })),
     },
   }))
@@ -235,14 +243,30 @@ const daemonPaths: Record<StorageDaemon['kind'], string> = {
   'longhorn-replica': '/apis/longhorn.io/v1beta2/replicas',
 }
 
+/** Rook can be told to use another label than the hostname. */
+function pinnedTo({ spec }: Daemon, nodes: Nodes): string[] {
+  const selector = Object.entries(spec?.template?.spec?.nodeSelector ?? {})
+  return nodesWhere(
+    nodes,
+    (labels) =>
+      labels['metadata.name'] === spec?.nodeID ||
+      (selector.length > 0 && selector.every(([key, value]) => labels[key] === value)),
+  )
+}
+
+/** An OSD on any other node gets its selector as the node's name, and a portable one its own name. */
+const readOsds = (api: Reader, nodes: Nodes): Promise<Osd[]> =>
+  collect(api, daemonPaths['ceph-osd'], (daemon: Daemon) => {
+    const { namespace = '', name = '', labels = {} } = daemon.metadata ?? {}
+    const [selected = name] = Object.values(daemon.spec?.template?.spec?.nodeSelector ?? {})
+    return [{ namespace, name, labels, node: pinnedTo(daemon, nodes)[0] ?? selected }]
+  })
+
 async function readDaemons(api: Reader, nodes: Nodes): Promise<StorageDaemon[]> {
   const found = (Object.keys(daemonPaths) as StorageDaemon['kind'][]).map((kind) =>
-    collect(api, daemonPaths[kind], ({ metadata, spec }: Daemon) => {
-      const host = spec?.template?.spec?.nodeSelector?.[hostname]
-      return [...nodes]
-        .filter(([node, labels]) => node === spec?.nodeID || labels[hostname] === host)
-        .map(([node]) => ({ kind, name: metadata?.name ?? '', node }))
-    }).catch((error: unknown) => {
+    collect(api, daemonPaths[kind], (daemon: Daemon) =>
+      pinnedTo(daemon, nodes).map((node) => ({ kind, name: daemon.metadata?.name ?? '', node })),
+    ).catch((error: unknown) => {
       if (error instanceof KubeApiError && error.status === 404) return []
       throw error
     }),

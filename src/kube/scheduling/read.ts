@@ -5,6 +5,7 @@ import type { ICSIDriver } from 'kubernetes-models/storage.k8s.io/v1/CSIDriver'
 import type { ICSINode } from 'kubernetes-models/storage.k8s.io/v1/CSINode'
 import type { IResourceQuota } from 'kubernetes-models/v1/ResourceQuota'
 import type { KubeApi } from '../api/api.ts'
+import { readCephPools } from '../api/ceph.ts'
 import { collect } from '../api/collect.ts'
 import {
   condition,
@@ -95,6 +96,7 @@ async function readLists(source: Source) {
     namespaces,
     autoscaler,
     scaled,
+    cephPools,
     ...controllers
   ] = await Promise.all([
     list('ResourceQuotas', '/api', (one: IResourceQuota) => [
@@ -138,6 +140,8 @@ async function readLists(source: Source) {
           ]
         : [],
     ).catch(() => []),
+    // Without them, OSDs are judged by a majority of their hosts.
+    readCephPools(source).catch(() => []),
     listControllers('Deployment'),
     listControllers('StatefulSet'),
     listControllers('DaemonSet'),
@@ -147,6 +151,7 @@ async function readLists(source: Source) {
   return {
     quotas: Map.groupBy(quotas, ({ namespace }) => namespace),
     csiNodes,
+    cephPools,
     /** By `workloadKey`, for the workloads that an autoscaler scales. */
     minReplicas: new Map(scaled),
     volumes: new Map(volumes.map((one) => [one.claim, one])),

@@ -20,6 +20,8 @@ export interface Change {
   awaitsRollouts?: boolean
   /** How long a regression may last. Default: as in `operation.comparison`, or else 10 minutes. */
   timeoutMs?: number | undefined
+  /** Also limits each wait for Ceph. */
+  drainTimeoutMs?: number | undefined
 }
 
 export interface GuardContext extends Pick<Change, 'cluster'> {

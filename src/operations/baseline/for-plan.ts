@@ -34,6 +34,7 @@ export function guardSteps(
     ...change,
     isRepair: change.isRepair || steps.some((step) => 'goesBack' in step && step.goesBack),
     cluster: () => cluster,
+    drainTimeoutMs: drain.timeoutMs,
     steps: steps.map(stepId),
     releases: steps.filter(isChartStep).map(({ namespace, release }) => `${namespace}/${release}`),
   })

@@ -5,6 +5,7 @@ import type { Effect } from '../../core/baseline/baseline.ts'
 import type { NodeResult } from '../../core/baseline/compare.ts'
 import { isRepair } from '../../core/baseline/effects.ts'
 import { readBaseline } from '../../kube/workloads/stored-baseline.ts'
+import { openCephGate } from '../ceph/gate.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { type Comparison, openComparison } from './comparison.ts'
 import { type Change, contextOf } from './context.ts'
@@ -15,13 +16,14 @@ import { announce, recordBaseline } from './record.ts'
 export interface Guard {
   /**
    * Call it before each batch of disruptive steps. It records a baseline before the first, and compares before the others.
-   * @throws HoldfastError `regression`, `cluster-incomplete`
+   * If they take nodes down, it waits for Ceph.
+   * @throws HoldfastError `regression`, `cluster-incomplete`, `storage-degraded`
    */
   before(effect: Effect): Promise<void>
   /**
    * Call it once a node is cordoned, before its pods are evicted. It moves one replica of each workload that has no other
    * elsewhere. If that does not come up, it uncordons the node.
-   * @throws HoldfastError `regression`
+   * @throws HoldfastError `regression`, `storage-degraded`
    */
   beforeDrain(node: string, progress: Progress): Promise<void>
   /** Tests a node before it is uncordoned. If it fails, it stays cordoned, and the next comparison says why. */
@@ -57,6 +59,16 @@ export function openGuard(operation: Operation, change: Change): Guard {
   let hasBegun = false
   let isAnnounced = false
   const repairs = (effect: Effect): boolean => change.isRepair || isRepair(effect, broken)
+
+  const ceph = openCephGate(operation, change.cluster)
+  /** The nodes that the current steps may take down. */
+  let cleared: readonly string[] = []
+
+  async function awaitCeph(nodes: readonly string[], isRepairing: boolean): Promise<void> {
+    if (nodes.length === 0) return
+    const isExpected = comparison !== undefined || change.cluster().declaration.cluster.spec.addons.rook
+    await ceph.pass({ nodes, timeoutMs: change.drainTimeoutMs, mayLackApi: isRepairing || !isExpected })
+  }
 
   /** @param timeoutMs 0 waits neither for the API nor for young pods */
   async function open(timeoutMs: number): Promise<Comparison | undefined> {
@@ -101,10 +113,16 @@ export function openGuard(operation: Operation, change: Change): Guard {
       hasBegun = true
       throwIfStopped(operation)
       if (!repairs(effect)) await comparison?.compare(effect)
+      // Pods keep running while a host gets new settings.
+      cleared = effect.action === 'configure-host' ? [] : effect.takes
+      await awaitCeph(cleared, repairs(effect))
       for (const step of effect.steps) pending.delete(step)
       await comparison?.begin(effect, [...pending])
     },
-    beforeDrain: async (node, progress) => comparison?.beforeDrain(node, progress),
+    async beforeDrain(node, progress) {
+      if (!cleared.includes(node)) await awaitCeph([node], false)
+      await comparison?.beforeDrain(node, progress)
+    },
     // A revert does not stop at a node that fails, so it would end up with all of them cordoned.
     admits: async (node) => change.isRepair || ((await (await resume())?.admits(node)) ?? true),
     test: async (names) =>

@@ -70,7 +70,8 @@ export async function announce(
   if (unwell.length > 0) note(`Not fully healthy ${when}: ${listed(unwell)}`)
   if (unseen.length > 0) warn(report, `Not compared, because of their kind: ${listed(unseen)}`)
   const accepted = [...observed.keys()].filter((key) => acceptsOutageOf(operation, key))
-  if (accepted.length < acceptedOutages.length)
+  // A CephCluster is for the wait for Ceph, and has no workload of its own.
+  if (accepted.length < acceptedOutages.filter((key) => !/\/CephCluster\//i.test(key)).length)
     warn(report, `--accept-outage matches only these workloads: ${accepted.join(', ') || 'none'}`)
   const message = [
     ...acceptedOutages.map((key) => `--accept-outage ${key}`),

@@ -3,7 +3,6 @@ import { runCheck } from '../../control-plane/checks/run.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { isTrue, type Node } from '../../kube/api/objects.ts'
 import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
-import { rookClusterRelease } from '../../spec/charts/presets.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster } from '../operation.ts'
@@ -53,11 +52,7 @@ async function chartErrors(api: KubeApi, charts: readonly Chart[]): Promise<stri
       if (release.status !== 'deployed')
         return [`${releaseId(chart)} has status ${release.status}. ${update}`]
       const own = workloads.flat().filter((one) => belongsTo(chart, one))
-      const isCeph = chart.preset && chart.name === rookClusterRelease
-      const reasons = [
-        ...own.flatMap((one) => whyUnready(one) ?? []),
-        ...(isCeph ? await cephErrors(api, chart) : []),
-      ]
+      const reasons = own.flatMap((one) => whyUnready(one) ?? [])
       return reasons.map((reason) => `${releaseId(chart)}: ${reason}`)
     }),
   )
@@ -74,17 +69,4 @@ async function nodesWithoutNetwork(api: KubeApi): Promise<string[]> {
       node.status?.conditions?.some(({ message }) => /network plugin|cni/i.test(message ?? '')),
   )
   return lacking.map(({ metadata }) => `${metadata?.name} has no pod network yet`)
-}
-
-/** The chart has no pods. Rook's operator starts them. */
-async function cephErrors(api: KubeApi, chart: Chart): Promise<string[]> {
-  type CephCluster = KubeObject & {
-    status?: { phase?: string; message?: string; ceph?: { health?: string } }
-  }
-  const path = `/apis/ceph.rook.io/v1/namespaces/${chart.namespace}/cephclusters`
-  return (await api.list<CephCluster>(path)).items.flatMap(({ status: { phase, message, ceph } = {} }) => {
-    if (phase !== 'Ready' && phase !== 'Connected')
-      return `Ceph is not ready: ${message ?? 'it has not reported yet'}`
-    return ceph?.health === 'HEALTH_ERR' ? 'Ceph reports HEALTH_ERR' : []
-  })
 }

@@ -120,6 +120,12 @@ export async function validateCluster(
     const isNew = rounds > 1 && ofCharts.every(({ ok }) => ok)
     if (isNew && charts.some(({ preset }) => preset?.isPodNetwork)) results = await check(rest())
   }
+  const hasRook = charts.length > 0 && cluster.declaration.cluster.spec.addons.rook
+  const isUnreachable = results.some(({ name, ok }) => !ok && (name === 'api' || name === 'apiservers'))
+  if (hasRook || (options.withAddons && !isUnreachable)) {
+    const { checkCeph } = await import('../ceph/check.ts')
+    ofCharts.push(...(await untilPassed(() => checkCeph(cluster), chartsPauseMs)))
+  }
   // The smoke test runs last, because it needs everything else. After a timeout, it still runs once to report causes.
   if (options.trial && !isOnce)
     results = await (rest().timeoutMs > 0 ? untilPassed(checkOnce, smokeTestPauseMs) : checkOnce())

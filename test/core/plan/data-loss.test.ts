@@ -4,6 +4,7 @@ import { dataLoss, describeLoss, preventsRepair } from '../../../src/core/plan/d
 import { KubeApiError } from '../../../src/kube/api/api.ts'
 import { kubeApiError } from '../../../src/kube/api/api-transport.ts'
 import { readNodeData } from '../../../src/kube/api/node-data.ts'
+import { osdLabels, replicated } from '../ceph/rook.ts'
 
 const hostname = 'kubernetes.io/hostname'
 const nodes = [
@@ -218,6 +219,46 @@ describe('a machine', () => {
         replicas: [{ metadata: { name: 'r-1' }, spec: { nodeID: 'c' } }],
       }),
     ).toEqual(['the Ceph monitor mon-a', 'the Ceph OSDs osd-0 and osd-1', 'the Longhorn replica r-1'])
+  })
+
+  test('a Ceph daemon is also found by a custom hostname label', async () => {
+    const spec = { template: { spec: { nodeSelector: { disk: 'ssd' } } } }
+
+    expect(await lostWith({ 'ceph-mon': [{ metadata: { name: 'mon-a' }, spec }] })).toEqual([
+      'the Ceph monitor mon-a',
+      '',
+      '',
+    ])
+  })
+
+  test("the logs of Rook's daemons under a custom dataDirHostPath are no data", async () => {
+    const pod = podWith({ hostPath: { path: '/data/rook/rook-ceph/log' } })
+    const labels = { app: 'rook-ceph-crashcollector', rook_cluster: 'rook-ceph' }
+
+    expect(await lostWith({ pods: [{ ...pod, metadata: { ...pod.metadata, labels } }] })).toEqual(['', '', ''])
+  })
+
+  const coded = (codingChunks: number, failureDomain: string) => ({
+    failureDomain,
+    erasureCoded: { dataChunks: 2, codingChunks },
+  })
+  test.each([
+    ['three replicas on three hosts', replicated(3), [false, false, false]],
+    ['one replica', replicated(1), [true, true, true]],
+    ['two replicas on any two OSDs', replicated(2, 'osd'), [false, true, false]],
+    ['a device class on one host', { ...replicated(3), deviceClass: 'hdd' }, [false, false, true]],
+    ['a chunk on each host', coded(1, 'host'), [false, false, false]],
+    ['two chunks on one host', coded(1, 'osd'), [false, true, false]],
+  ])('a Ceph pool with %s', async (_, spec, isLost) => {
+    const metadata = { namespace: 'rook-ceph', name: 'data' }
+    const osds = ['host-a', 'b', 'b', 'c'].map((host, at) => ({
+      metadata: { ...metadata, name: `osd-${at}`, labels: osdLabels(host, host === 'c' ? 'hdd' : 'ssd') },
+      spec: { template: { spec: { nodeSelector: { [hostname]: host } } } },
+    }))
+
+    const lost = await lostWith({ 'ceph-osd': osds, cephblockpools: [{ metadata, spec }] })
+
+    expect(lost.map((text) => text.includes('CephBlockPool rook-ceph/data'))).toEqual(isLost)
   })
 
   test.each(['nodes', 'persistentvolumes', 'persistentvolumeclaims', 'pods', 'ceph-mon', 'replicas'])(

@@ -51,6 +51,19 @@ describe('kill-master', () => {
     expect(cluster.endpoint.namespaces.size).toBe(0)
   })
 
+  it('refuses while storage is degraded, unless it is forced', async () => {
+    const cluster = await begin()
+    const context = { ...cluster.context, whyStorageIsDegraded: async () => 'Ceph is degraded' }
+
+    await expect(killMaster(context, { which: 'leader' }, silent)).rejects.toMatchObject({
+      code: 'drill-refused',
+    })
+    expect(cluster.actions).toEqual([])
+
+    await killMaster({ ...context, force: true }, { which: 'leader' }, silent)
+    expect(cluster.actions).toHaveLength(1)
+  })
+
   it('kills a follower that leads neither etcd cluster, and judges what failed', async () => {
     const cluster = await begin()
     const follower = idOfSeat(cluster, 'c')

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { osdLabels, replicated } from '../../core/ceph/rook.ts'
 import { claim, image, inspect, node, type Objects, object, pods, volume } from './managed-cluster.ts'
 
 const shared = (spec: object) => volume({ accessModes: ['ReadWriteMany'], ...spec })
@@ -100,4 +101,35 @@ test('the OSDs of one host count once, and several hosts in a zone get a note', 
   expect((await inspect([more, ceph('osd', 'a1 a2 b1 b2 c1 c2')])).applications.notes).toEqual([
     'shop/rook-ceph-osd loses 2 of 6 hosts with zone a, and stops unless its pools span zones',
   ])
+})
+
+const osds = (on: string) =>
+  on.split(' ').flatMap((host, index) => labelled(`osd-${index}`, host, osdLabels(host)))
+const pool = (spec: object) => object('CephBlockPool', 'data', spec)
+
+test.each([
+  ['three replicas on three hosts', 'a1 b1 c1', pool(replicated(3)), []],
+  ['one replica', 'a1 b1 c1', pool(replicated(1)), ['a1', 'b1', 'c1', 'a', 'b', 'c']],
+  ['two replicas on two hosts', 'a1 b1', pool(replicated(2)), []],
+  ['replicas on any OSDs', 'a1 a1 b1 c1', pool(replicated(3, 'osd')), ['a1', 'a']],
+  ['two hosts in one zone', 'a1 a2 b1 c1 c2', pool(replicated(3)), ['a', 'c']],
+  ['a replica in each zone', 'a1 a2 b1 c1', pool(replicated(3, 'zone')), []],
+  [
+    "a file system's data pool",
+    'a1 b1 c1',
+    object('CephFilesystem', 'files', { metadataPool: replicated(3), dataPools: [replicated(1)] }),
+    ['a1', 'b1', 'c1', 'a', 'b', 'c'],
+  ],
+])('the OSDs are judged by their pools: %s', async (_, on, ofRook, stopping) => {
+  const { atRisk, notes } = (await inspect([node('c1'), node('c2'), osds(on), ofRook])).applications
+
+  const { outages = [] } = atRisk.find(({ name }) => name === 'shop/rook-ceph-osd') ?? {}
+  expect(outages.map(({ name }) => name).sort()).toEqual(stopping.sort())
+  expect(notes).toBeUndefined()
+})
+
+test('a pool with more replicas than failure domains gets a note', async () => {
+  const { notes } = (await inspect([osds('a1 a2 b1'), pool(replicated(3, 'zone'))])).applications
+
+  expect(notes).toEqual([expect.stringMatching(/CephBlockPool shop\/data .* 3 .* 2/)])
 })

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { untilClear } from '../../../base/until.ts'
+import { openCephGate } from '../../../operations/ceph/gate.ts'
 import type { Cloud } from '../../../clouds/cloud.ts'
 import type { ControlPlane } from '../../../control-plane/control-plane.ts'
 import type { Machine } from '../../../core/inventory.ts'
@@ -47,6 +48,7 @@ export async function openDrillContext(
     etcdIdentity: { ...identity, proxy: tunnel ?? identity.proxy },
     ownApiserver: (master) => ownApiserver(controlPlane, master, tunnel),
   })
+  const ceph = openCephGate(operation, () => cluster)
   const { returnsWithinMs, isSlow } = cloud.limits
   const timing = isSlow
     ? { fullStrengthTimeoutMs: returnsWithinMs, observeEveryMs, ...(proxy ? proxied : {}) }
@@ -61,6 +63,7 @@ export async function openDrillContext(
     timing,
     injector: openInjector(cluster.provider, operation.home.cache),
     healing: await hostHealing(declaration.cluster, controlPlane, request),
+    whyStorageIsDegraded: async () => (await ceph.obstacle({ timeoutMs: 0 }))?.reason,
     nodeAddresses: () => nodeAddresses(kubeconfig),
     ...(cloud.faults.hasVolumes
       ? { lossesOn: async (machines) => describeLosses(await findLosses(operation, cluster, machines)) }

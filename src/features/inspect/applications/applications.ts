@@ -1,4 +1,5 @@
 import { InvalidInputError } from '../../../base/errors.ts'
+import { poolNeedsOf } from '../../../kube/scheduling/ceph.ts'
 import { dependenciesIn, stopsWith } from '../../../kube/scheduling/dependencies.ts'
 import { guardsData, isOsd } from '../../../kube/scheduling/operators.ts'
 import { type ApplicationFacts, zoneLabel } from '../../../kube/scheduling/read.ts'
@@ -97,7 +98,9 @@ export function applicationsOf(
       ({ namespace, name, pods }) =>
         `${namespace}/${name} was deleted, but its pods stay Terminating on ${someOf(pods.map(({ node }) => node))}, which is not ready`,
     ),
-    ...workloads.flatMap((one) => (outages.has(one) ? [] : majorityNote(one, snapshot, cluster))),
+    ...workloads.flatMap(
+      (one) => poolNeedsOf(one, snapshot)?.notes ?? (outages.has(one) ? [] : majorityNote(one, snapshot, cluster)),
+    ),
   ]
   return {
     total: workloads.length,
@@ -191,6 +194,7 @@ function outagesOf(
     ),
   ]
   const outages = new Map<Workload, Predicted[]>()
+  const poolNeeds = new Map(workloads.map((one) => [one, poolNeedsOf(one, snapshot)]))
   for (const [kind, name, nodes] of losses) {
     const lost = new Set<string>(nodes)
     /** The outlook of a pod that would not work on any node. */
@@ -208,8 +212,10 @@ function outagesOf(
     for (const workload of new Set(nodes.flatMap((node) => byNode.get(node) ?? []))) {
       const pods = workload.ready.filter(isLost)
       const remaining = workload.ready.length - pods.length
+      const ofPools = poolNeeds.get(workload)
+      const belowQuorum = ofPools ? Number(ofPools.stopsWith(lost)) : quorumOf(workload) - remaining
       const missing = Math.max(
-        quorumOf(workload) - remaining,
+        belowQuorum,
         ...workload.budgets.map(({ desired, ready }) =>
           ready.some(isLost) ? desired - ready.filter((one) => !isLost(one)).length : 0,
         ),
@@ -231,7 +237,7 @@ function outagesOf(
         loss: kind,
         name,
         remaining,
-        ...(remaining > 0 && remaining < quorumOf(workload) && { losesQuorum: true }),
+        ...(remaining > 0 && belowQuorum > 0 && { losesQuorum: true }),
         ...outlooks.reduce((worst, one) => (severityOf(one) > severityOf(worst) ? one : worst)),
         accepted,
       })
@@ -276,7 +282,8 @@ function describe(
     title: `${name} ${worst ? sentenceOf(worst, ingresses) : `is down now${ingresses}`}`,
     evidence: [
       `${kind} with ${down ? counted(pods.length - ready.length, 'unready pod') : counted(ready.length, 'ready pod')}${nodes && ` on ${nodes}`}`,
-      ...(quorumOf(workload) > 1 ? [`Its quorum is ${quorumOf(workload)}`] : []),
+      ...(poolNeedsOf(workload, snapshot)?.evidence ??
+        (quorumOf(workload) > 1 ? [`Its quorum is ${quorumOf(workload)}`] : [])),
       ...budgets
         .filter(({ desired }) => desired > 0)
         .map((one) => `PodDisruptionBudget ${one.name} requires ${one.desired}`),

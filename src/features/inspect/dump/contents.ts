@@ -4,6 +4,7 @@ import { InvalidInputError } from '../../../base/errors.ts'
 import { dropNulls } from '../../../kube/api/go-json.ts'
 import type { Pod } from '../../../kube/api/objects.ts'
 import { isDaemonSetPod } from '../../../kube/kubeadm/pod-clients.ts'
+import { rookGroup } from '../../../kube/api/ceph.ts'
 import { routeKinds } from '../../../kube/scheduling/routes.ts'
 import { inspectorRole } from '../role.ts'
 import { chooseCopy, type Document } from './copies.ts'
@@ -53,7 +54,9 @@ const groups = new Map([
 ])
 
 /** kubectl fails for a resource that the cluster does not serve. */
-const builtIn = [...groups.keys()].filter((one) => !routeKinds.some(({ resource }) => resource === one))
+const builtIn = [...groups.keys()].filter(
+  (one) => groups.get(one) !== rookGroup && !routeKinds.some(({ resource }) => resource === one),
+)
 
 export const dumpCommand = `kubectl get ${builtIn.join()} -A -o json --show-managed-fields > dump.json`
 
