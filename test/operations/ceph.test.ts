@@ -54,7 +54,10 @@ async function withRook({ isDeclared = false } = {}) {
     })
   for (const host of 'abc') placeOsd(host, host)
 
-  async function run(steps: object[], { act = (_drain) => {}, comparison = {}, waitMs = 200, ...change } = {}) {
+  async function run(
+    steps: object[],
+    { act = (_drain) => {}, comparison = {}, waitMs = 200, ...change } = {},
+  ) {
     const own = { ...operation, comparison }
     const settings = { drain: { timeoutMs: waitMs }, timeoutMs: 0, ...change }
     const { guard, drain } = guardSteps(own, cluster, steps, settings)
@@ -109,7 +112,8 @@ describe('a step that takes a node down', () => {
     const { rook, run } = await withRook()
     let atMs = 0
     const conditions = [created, progressing('True')]
-    rook.report = () => cephCluster('OSD_NEARFULL OSDMAP_FLAGS MON_DISK_LOW', { atMs: ++atMs * 1000, conditions })
+    rook.report = () =>
+      cephCluster('OSD_NEARFULL OSDMAP_FLAGS MON_DISK_LOW', { atMs: ++atMs * 1000, conditions })
 
     expect(await run([reboot('a'), reboot('b')], patient)).toEqual({ done: ['a', 'b'], error: undefined })
   })
@@ -183,7 +187,10 @@ describe('a step that takes a node down', () => {
     expect((await run([reboot('a')])).done).toEqual([])
     placeOsd('a', undefined)
     world.nodes[1].status.conditions[0].status = 'Unknown'
-    const { done, error } = await run([...'abc'].map((node) => reboot(node)), { isRepair: true })
+    const { done, error } = await run(
+      [...'abc'].map((node) => reboot(node)),
+      { isRepair: true },
+    )
 
     expect([done, error.code]).toEqual([['a', 'b'], 'storage-degraded'])
   })
@@ -237,7 +244,10 @@ describe('validate', () => {
     ['a stale report', cephCluster('', { atMs: hourAgoMs }), 'failed'],
     [
       'a long interval',
-      cephCluster('', { atMs: hourAgoMs, spec: { healthCheck: { daemonHealth: { status: { interval: '1h0m0s' } } } } }),
+      cephCluster('', {
+        atMs: hourAgoMs,
+        spec: { healthCheck: { daemonHealth: { status: { interval: '1h0m0s' } } } },
+      }),
       'passed',
     ],
     ['no reports', cephCluster('', { spec: disabled }), 'not-checked'],

@@ -42,7 +42,7 @@ export function copiesOn(pool: CephPool, osds: readonly Osd[]): number {
 }
 
 /** The fewest copies of one object that remain without the OSDs of these nodes. */
-export function copiesWithout(pool: CephPool, osds: readonly Osd[], lost: ReadonlySet<string>): number {
+function copiesWithout(pool: CephPool, osds: readonly Osd[], lost: ReadonlySet<string>): number {
   const gone = osds.filter(({ node }) => lost.has(node))
   return copiesOn(pool, osds) - copiesOn(pool, gone)
 }

@@ -64,7 +64,9 @@ function clusterOf(object: ClusterObject, daemons: CephCluster['daemons']): Ceph
   const { disabled, interval = '' } = spec?.healthCheck?.daemonHealth?.status ?? {}
   const { health, lastChecked = '', details = {} } = status?.ceph ?? {}
   const atMs = Date.parse(lastChecked)
-  const checks = Object.fromEntries(Object.entries(details).map(([code, { message = '' }]) => [code, message]))
+  const checks = Object.fromEntries(
+    Object.entries(details).map(([code, { message = '' }]) => [code, message]),
+  )
   return {
     id: `${metadata?.namespace}/CephCluster/${metadata?.name}`,
     isExternal: spec?.external?.enable ?? false,
@@ -80,7 +82,9 @@ function clusterOf(object: ClusterObject, daemons: CephCluster['daemons']): Ceph
  * The phase is the type of the last condition that Rook has set, so every reconciliation makes it `Progressing`. The
  * condition `Ready` stays once it has been reached, and a failed reconciliation sets `Progressing` to false.
  */
-function setupProblemOf({ status: { phase, message, conditions = [] } = {} }: ClusterObject): string | undefined {
+function setupProblemOf({
+  status: { phase, message, conditions = [] } = {},
+}: ClusterObject): string | undefined {
   const has = (types: RegExp, value: string): boolean =>
     conditions.some(({ type = '', status }) => types.test(type) && status === value)
   if (phase === 'Ready' || phase === 'Connected') return undefined
@@ -102,7 +106,11 @@ interface PoolOwner extends KubeObject {
   spec?: PoolSpec & { metadataPool?: PoolSpec; dataPool?: PoolSpec; dataPools?: PoolSpec[] }
 }
 
-const kinds = { cephblockpools: 'CephBlockPool', cephfilesystems: 'CephFilesystem', cephobjectstores: 'CephObjectStore' }
+const kinds = {
+  cephblockpools: 'CephBlockPool',
+  cephfilesystems: 'CephFilesystem',
+  cephobjectstores: 'CephObjectStore',
+}
 
 /** The pools that Rook manages. @throws KubeApiError */
 export async function readCephPools(api: Reader): Promise<CephPool[]> {

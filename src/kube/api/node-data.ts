@@ -216,7 +216,9 @@ const claimsOf = ({ metadata, spec }: Pod): string[] =>
 
 /** Their directories under `dataDirHostPath` hold logs and sockets, or belong to what `readDaemons` finds. */
 const isOfRook = ({ metadata }: Pod): boolean =>
-  /^rook-ceph-(mon|osd|osd-prepare|mgr|mds|rgw|crashcollector|exporter)$/.test(metadata?.labels?.['app'] ?? '')
+  /^rook-ceph-(mon|osd|osd-prepare|mgr|mds|rgw|crashcollector|exporter)$/.test(
+    metadata?.labels?.['app'] ?? '',
+  )
 
 function podOf(pod: Pod, nodes: Nodes): FoundPod[] {
   const { metadata: { name, namespace, ownerReferences = [] } = {}, spec = { containers: [] } } = pod

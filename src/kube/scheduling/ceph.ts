@@ -21,7 +21,9 @@ export function poolNeedsOf({ namespace, pods, ready }: Workload, snapshot: Snap
   const osds: Osd[] = snapshot
     .select(namespace, { matchLabels: { app: 'rook-ceph-osd' } })
     .filter(({ isReady, node }) => isReady && hosts.has(node))
-  const distinct = (some: readonly CephPool[], text: (pool: CephPool) => string) => [...new Set(some.map(text))]
+  const distinct = (some: readonly CephPool[], text: (pool: CephPool) => string) => [
+    ...new Set(some.map(text)),
+  ]
   return {
     stopsWith: (lost) => pools.some((pool) => poolStopsWith(pool, osds, lost)),
     evidence: distinct(

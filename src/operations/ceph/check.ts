@@ -29,7 +29,10 @@ function outcomeOf(clusters: readonly CephCluster[], nowMs: number): CheckOutcom
     ({ kind }) => kind,
   )
   const texts = (some: readonly Finding[] = []): string[] => some.map(({ text }) => text)
-  return outcome(texts(failing), texts(sound).join('; '), { unchecked: texts(unchecked), risks: texts(degraded) })
+  return outcome(texts(failing), texts(sound).join('; '), {
+    unchecked: texts(unchecked),
+    risks: texts(degraded),
+  })
 }
 
 interface Finding {

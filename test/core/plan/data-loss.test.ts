@@ -235,7 +235,11 @@ describe('a machine', () => {
     const pod = podWith({ hostPath: { path: '/data/rook/rook-ceph/log' } })
     const labels = { app: 'rook-ceph-crashcollector', rook_cluster: 'rook-ceph' }
 
-    expect(await lostWith({ pods: [{ ...pod, metadata: { ...pod.metadata, labels } }] })).toEqual(['', '', ''])
+    expect(await lostWith({ pods: [{ ...pod, metadata: { ...pod.metadata, labels } }] })).toEqual([
+      '',
+      '',
+      '',
+    ])
   })
 
   const coded = (codingChunks: number, failureDomain: string) => ({

@@ -99,7 +99,8 @@ export function applicationsOf(
         `${namespace}/${name} was deleted, but its pods stay Terminating on ${someOf(pods.map(({ node }) => node))}, which is not ready`,
     ),
     ...workloads.flatMap(
-      (one) => poolNeedsOf(one, snapshot)?.notes ?? (outages.has(one) ? [] : majorityNote(one, snapshot, cluster)),
+      (one) =>
+        poolNeedsOf(one, snapshot)?.notes ?? (outages.has(one) ? [] : majorityNote(one, snapshot, cluster)),
     ),
   ]
   return {
