@@ -42,6 +42,8 @@ export interface Facts {
   groups: { name: string; tags: Tags }[]
   securityGroups: { id: string; description: string; rules: IngressRule[] }[]
   balancers: { name: string; isPublic: boolean; securityGroups: string[] }[]
+  /** Of security groups and snapshots by ID, of classic load balancers by name, and of other balancing resources by ARN. */
+  tags: Record<string, Tags>
   /** CNAME records. */
   records: Record<string, string>
   /** The policies of each IAM user. */

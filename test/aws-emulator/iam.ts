@@ -7,7 +7,7 @@ import { simulatorFolder } from './installed.ts'
 export interface Permission {
   action: string
   resource: string
-  context: Record<string, string>
+  context: Record<string, string | string[]>
 }
 
 export interface Iam {

@@ -48,10 +48,13 @@ function valuesOf({ id, address, zone, type, userData, endedBy }: BootedInstance
   return {
     'user-data': userData,
     'dynamic/instance-identity/document': JSON.stringify(
-      { accountId: '123456789012', instanceId: id, availabilityZone: zone, region },
+      { accountId: '123456789012', instanceId: id, instanceType: type, availabilityZone: zone, region },
       null,
       2,
     ),
+    // The EBS driver exits without these two, and without the type above.
+    'meta-data/block-device-mapping/root': '/dev/xvda',
+    'meta-data/network/interfaces/macs/02:00:00:00:00:01/device-number': '0',
     'meta-data/instance-id': id,
     'meta-data/instance-type': type,
     'meta-data/instance-life-cycle': 'spot',

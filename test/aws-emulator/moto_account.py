@@ -13,6 +13,7 @@ from moto.core import DEFAULT_ACCOUNT_ID as account
 from moto.ec2.models import ec2_backends
 from moto.ec2.models.instances import Instance
 from moto.ec2.models.subnets import Subnet
+from moto.elb.models import elb_backends
 from moto.elbv2.models import FakeLoadBalancer, elbv2_backends
 from moto.iam import models as iam_models
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication
@@ -113,6 +114,16 @@ def rule_facts(rule):
     }
 
 
+def controller_tags(region):
+    ec2, elb, elbv2 = (backends[account][region] for backends in (ec2_backends, elb_backends, elbv2_backends))
+    snapshots = [one for one in list(ec2.snapshots.values()) if one.owner_id == account]
+    return {
+        **{one.id: tags_of(one) for one in [*ec2.describe_security_groups(), *snapshots]},
+        **{one.name: dict(one.tags) for one in list(elb.load_balancers.values())},
+        **{arn: dict(tags) for arn, tags in list(elbv2.tagging_service.tags.items())},
+    }
+
+
 def facts(region):
     ec2, iam = ec2_backends[account][region], iam_models.iam_backends[account]["aws"]
     groups = list(autoscaling_backends[account][region].autoscaling_groups.values())
@@ -139,6 +150,7 @@ def facts(region):
             {"name": one.dns_name, "isPublic": one.scheme != "internal", "securityGroups": one.security_groups or []}
             for one in list(elbv2_backends[account][region].load_balancers.values())
         ],
+        "tags": controller_tags(region),
         "records": {
             record.name.rstrip("."): record.records[0]
             for zone in route53_backends[account]["aws"].zones.values()

@@ -42,20 +42,49 @@ export async function permissionsFor(asked: Asked, facts: () => Promise<Facts>):
     const group = (await facts()).groups.find((one) => one.name === name)
     return on(`autoScalingGroup:1:autoScalingGroupName/${name}`, prefixed('ResourceTag', group?.tags))
   }
+  const onExisting = async (id: string | null, context: Permission['context'] = {}): Promise<Permission> => {
+    const { volumes, instances, tags } = await facts()
+    const own = [...volumes, ...instances].find((one) => one.id === id)?.tags ?? tags[id ?? '']
+    const kind = ec2Kinds[id?.split('-')[0] ?? '']
+    const found = on(`${kind}/${id}`, { ...context, ...prefixed('ResourceTag', own) })
+    return kind === 'snapshot' ? { ...found, resource: found.resource.replace(account, '') } : found
+  }
+  const given = tagContext(parameters)
+  /** Tagging a new resource needs a second permission. */
+  const onNew = (kind: string, context: Permission['context'] = {}): Permission[] => [
+    on(`${kind}/*`, { ...given, ...context }),
+    ...('aws:TagKeys' in given
+      ? [on(`${kind}/*`, { ...given, 'ec2:CreateAction': asked.action }, 'ec2:CreateTags')]
+      : []),
+  ]
+  if (service === 'elasticloadbalancing' && !asked.action.startsWith('Describe'))
+    return inBalancing(asked, await facts())
   switch (action) {
     case 'ec2:AttachVolume':
-    case 'ec2:DeleteVolume': {
-      const volume = (await facts()).volumes.find(({ id }) => id === parameters.get('VolumeId'))
-      const onVolume = on(`volume/${volume?.id}`, prefixed('ResourceTag', volume?.tags))
-      return instanceId ? [onVolume, await onInstance()] : [onVolume]
+    case 'ec2:DeleteVolume':
+    case 'ec2:ModifyVolume':
+    case 'ec2:DetachVolume': {
+      const id = parameters.get('VolumeId')
+      return [await onExisting(id), ...(instanceId ? [await onInstance()] : [])]
     }
     case 'ec2:CreateVolume': {
-      const given = prefixed('RequestTag', requestTags(parameters))
+      const [iops, snapshot] = [parameters.get('Iops'), parameters.get('SnapshotId')]
       return [
-        on('volume/*', given),
-        on('volume/*', { ...given, 'ec2:CreateAction': 'CreateVolume' }, 'ec2:CreateTags'),
+        ...onNew('volume', iops ? { 'ec2:VolumeIops': iops } : {}),
+        ...(snapshot ? [await onExisting(snapshot)] : []),
       ]
     }
+    case 'ec2:CopyVolumes':
+      return [...onNew('volume'), await onExisting(parameters.get('SourceVolumeId'))]
+    case 'ec2:CreateSecurityGroup':
+      return [...onNew('security-group'), await onExisting(parameters.get('VpcId'))]
+    case 'ec2:AuthorizeSecurityGroupIngress':
+    case 'ec2:RevokeSecurityGroupIngress':
+    case 'ec2:DeleteSecurityGroup':
+      return [await onExisting(parameters.get('GroupId'))]
+    case 'ec2:CreateTags':
+    case 'ec2:DeleteTags':
+      return Promise.all(valuesOf(parameters, /^ResourceId\.\d+$/).map((id) => onExisting(id, given)))
     case 'ec2:RebootInstances':
     case 'ec2:TerminateInstances':
     case 'ec2-instance-connect:SendSSHPublicKey':
@@ -89,12 +118,54 @@ export async function permissionsFor(asked: Asked, facts: () => Promise<Facts>):
 
 const arnService = (service: string): string => (service === 'ec2-instance-connect' ? 'ec2' : service)
 
-const requestTags = (parameters: URLSearchParams): Tags =>
-  Object.fromEntries(
-    [...parameters]
-      .filter(([name]) => /Tag\.\d+\.Key$/.test(name))
-      .map(([name, key]) => [key, parameters.get(name.replace(/Key$/, 'Value')) ?? '']),
+/** By the prefix of an ID. */
+const ec2Kinds: Record<string, string> = {
+  i: 'instance',
+  sg: 'security-group',
+  snap: 'snapshot',
+  vol: 'volume',
+  vpc: 'vpc',
+}
+
+const valuesOf = (parameters: URLSearchParams, names: RegExp): string[] =>
+  [...parameters].flatMap(([name, value]) => (names.test(name) ? [value] : []))
+
+/** The condition keys for the tags in a request. */
+function tagContext(parameters: URLSearchParams): Permission['context'] {
+  const tags = [...parameters]
+    .filter(([name]) => /(Tag|Tags\.member)\.\d+\.Key$/.test(name))
+    .map(([name, key]) => [key, parameters.get(name.replace(/Key$/, 'Value')) ?? ''] as const)
+  if (tags.length === 0) return {}
+  return { ...prefixed('RequestTag', Object.fromEntries(tags)), 'aws:TagKeys': tags.map(([key]) => key) }
+}
+
+/** Both generations of load balancers share their actions. A classic one has a name instead of an ARN. */
+function inBalancing({ action, region, parameters }: Asked, { tags }: Facts): Permission[] {
+  const given = tagContext(parameters)
+  const arn = (resource: string) => `arn:aws:elasticloadbalancing:${region}:${account}:${resource}`
+  const on = (id: string, name = action, context: Permission['context'] = {}): Permission => ({
+    action: `elasticloadbalancing:${name}`,
+    resource: id.startsWith('arn:') ? id : arn(`loadbalancer/${id}`),
+    context: { ...given, ...prefixed('ResourceTag', tags[id]), ...context },
+  })
+  const tagging = (id: string): Permission[] =>
+    'aws:TagKeys' in given ? [on(id, 'AddTags', { 'elasticloadbalancing:CreateAction': action })] : []
+  const name = parameters.get('Name')
+  if (action === 'CreateLoadBalancer' || action === 'CreateTargetGroup') {
+    const kind = action === 'CreateTargetGroup' ? 'targetgroup' : 'loadbalancer/net'
+    const created = arn(name ? `${kind}/${name}/*` : `loadbalancer/${parameters.get('LoadBalancerName')}`)
+    return [on(created), ...tagging(created)]
+  }
+  const ids = valuesOf(
+    parameters,
+    /^((LoadBalancer|Listener|TargetGroup)Arn|LoadBalancerName|(ResourceArns|LoadBalancerNames)\.member\.\d+)$/,
   )
+  const [first = arn('*')] = ids
+  // IAM checks a new listener against its load balancer.
+  if (action === 'CreateListener')
+    return [on(first), ...tagging(`${first.replace(':loadbalancer/', ':listener/')}/*`)]
+  return [first, ...ids.slice(1)].map((id) => on(id))
+}
 
 const object = (action: string, path: string, context: Permission['context'] = {}): Permission => ({
   action: `s3:${action}`,

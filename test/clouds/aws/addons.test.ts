@@ -73,6 +73,19 @@ test('claims, kubelet and driver name the same provisioner', () => {
   expect(volumes.map(({ hostPath }) => hostPath?.path)).toContain(folder)
 })
 
+// The calls of external-provisioner 6.4.1, in pkg/controller.
+test.each([
+  ['volumesnapshots', ['get', 'list', 'update']],
+  ['volumesnapshotcontents', ['get']],
+])('the provisioner may use %s, for a claim that starts from a snapshot', (resource, verbs) => {
+  const { rules } = storage.manifests(cluster).find(({ kind }) => kind === 'ClusterRole')
+
+  expect(rules.find(({ resources }) => resources.includes(resource))).toMatchObject({
+    apiGroups: ['snapshot.storage.k8s.io'],
+    verbs: expect.arrayContaining(verbs),
+  })
+})
+
 test('volumes of pods exist', () => {
   const pods = Object.values(podsOf([...storage.manifests(cluster), ...loadBalancer.manifests(cluster)]))
   for (const { containers, volumes = [] } of pods) {

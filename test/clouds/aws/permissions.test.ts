@@ -132,7 +132,9 @@ describe('what add-ons may do on AWS', () => {
       return [id.includes('nodes') ? 'worker' : 'master', free.sort().join(' ')]
     })
     // The first three are for volumes of etcd. New security groups are also allowed in the network, which has no tag.
-    const master = 'ec2:AttachVolume ec2:CreateSecurityGroup ec2:CreateTags ec2:CreateTags ec2:CreateVolume'
+    // The last is the EBS driver's dry run, which `controllers.test.ts` shows to create nothing.
+    const master =
+      'ec2:AttachVolume ec2:CreateSecurityGroup ec2:CreateTags ec2:CreateTags ec2:CreateVolume ec2:CreateVolume'
 
     expect(allowed).toEqual([...Array(3).fill(['master', master]), ['worker', '']])
   })

@@ -48,6 +48,9 @@ export const storage: Addon = {
       ['', 'persistentvolumeclaims/status', 'patch'],
       ['', 'events', 'list watch create update patch'],
       ['', 'nodes pods', read],
+      // The provisioner sets a finalizer on a claim's source, and lists snapshots wherever their CRDs exist.
+      ['snapshot.storage.k8s.io', 'volumesnapshots', `${read} update`],
+      ['snapshot.storage.k8s.io', 'volumesnapshotcontents', 'get'],
       ['storage.k8s.io', 'storageclasses csinodes volumeattributesclasses', read],
       ['storage.k8s.io', 'volumeattachments', `${read} patch`],
       ['storage.k8s.io', 'volumeattachments/status', 'patch'],

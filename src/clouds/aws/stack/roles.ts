@@ -154,40 +154,43 @@ const words = (text: string): string[] => text.trim().split(/\s+/)
 const calls = (service: string, names: string): string[] => words(names).map((name) => `${service}:${name}`)
 const balancing = (names: string): string[] => calls('elasticloadbalancing', names)
 
-/** AWS cannot limit these to a cluster. */
+/** AWS cannot limit these to a cluster. Wildcards here and below keep the role within IAM's size limit. */
 const describing = [
   ...calls(
     'ec2',
     `DescribeAvailabilityZones DescribeInstanceTypes DescribeRouteTables DescribeSecurityGroups DescribeSubnets
-    DescribeVolumesModifications`,
+    DescribeVolume*`,
   ),
-  ...balancing(
-    `DescribeListeners DescribeLoadBalancerAttributes DescribeLoadBalancerPolicies DescribeLoadBalancers
-    DescribeTargetGroupAttributes DescribeTargetGroups DescribeTargetHealth`,
-  ),
+  ...balancing('Describe*'),
 ]
 
 const creating = [
-  ...calls('ec2', 'CreateSecurityGroup CreateVolume'),
-  ...balancing('CreateListener CreateLoadBalancer CreateTargetGroup'),
+  ...calls('ec2', 'CopyVolumes CreateSecurityGroup CreateVolume'),
+  ...balancing('CreateLoadBalancer CreateTargetGroup'),
 ]
 
-/** Load balancers of both generations, their security groups, and disks. */
+/**
+ * Load balancers of both generations, their security groups, and disks. IAM checks `CopyVolumes` and `CreateVolume`
+ * against their source too, and `CreateListener` against its load balancer.
+ */
 const changing = [
   ...calls(
     'ec2',
-    `AttachVolume AuthorizeSecurityGroupIngress DeleteSecurityGroup DeleteVolume DetachVolume ModifyVolume
-    RevokeSecurityGroupIngress`,
+    `AttachVolume AuthorizeSecurityGroupIngress CopyVolumes CreateVolume DeleteSecurityGroup DeleteVolume DetachVolume
+    ModifyVolume RevokeSecurityGroupIngress`,
   ),
   ...balancing(
-    `AddTags ApplySecurityGroupsToLoadBalancer AttachLoadBalancerToSubnets ConfigureHealthCheck
-    CreateLoadBalancerListeners CreateLoadBalancerPolicy DeleteListener DeleteLoadBalancer
-    DeleteLoadBalancerListeners DeleteTargetGroup DeregisterInstancesFromLoadBalancer DeregisterTargets
-    DetachLoadBalancerFromSubnets ModifyListener ModifyLoadBalancerAttributes ModifyTargetGroup
-    ModifyTargetGroupAttributes RegisterInstancesWithLoadBalancer RegisterTargets SetLoadBalancerPoliciesForBackendServer
-    SetLoadBalancerPoliciesOfListener SetSecurityGroups`,
+    `AddTags ApplySecurityGroupsToLoadBalancer AttachLoadBalancerToSubnets ConfigureHealthCheck CreateListener
+    CreateLoadBalancerListeners CreateLoadBalancerPolicy Delete* Deregister* DetachLoadBalancerFromSubnets Modify*
+    Register* SetLoadBalancerPolicies* SetSecurityGroups`,
   ),
 ]
+
+/**
+ * The EBS driver learns a volume type's IOPS limit from the error of a dry run, which lacks the cluster's tag. No real
+ * volume can have that many IOPS.
+ */
+const iopsDryRun = { NumericEquals: { 'ec2:VolumeIops': String(2 ** 31 - 1) } }
 
 /**
  * Permissions for the storage and load balancer add-ons. They must tag everything they create, and may modify only
@@ -201,8 +204,14 @@ function addonStatements(owner: Owner): PolicyStatement[] {
     allow(changing, ['*'], tagged('ResourceTag', owned)),
     // Request tags do not apply to the VPC in which the security group is created.
     allow(['ec2:CreateSecurityGroup'], [ownArn('ec2', 'vpc/*')]),
-    allow(['ec2:CreateTags'], [ownArn('ec2', 'security-group/*')], {
-      StringEquals: { 'ec2:CreateAction': 'CreateSecurityGroup' },
+    allow(['ec2:CreateVolume'], [ownArn('ec2', 'volume/*')], iopsDryRun),
+    allow(['ec2:CreateTags'], ['*'], {
+      StringEquals: { 'ec2:CreateAction': words('CopyVolumes CreateSecurityGroup') },
+    }),
+    // For a Service's additional tags, and for a VolumeAttributesClass.
+    allow(['ec2:CreateTags'], [ownArn('ec2', 'security-group/*'), ownArn('ec2', 'volume/*')], {
+      ...tagged('ResourceTag', owned),
+      'ForAllValues:StringNotLike': { 'aws:TagKeys': 'holdfast/*' },
     }),
     allow(balancing('AddTags'), ['*'], {
       StringEquals: {
