@@ -2,7 +2,6 @@ import { type Check, type CheckResult, outcome } from '../../control-plane/check
 import { runCheck } from '../../control-plane/checks/run.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
-import { rookClusterRelease } from '../../spec/charts/presets.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster } from '../operation.ts'
@@ -53,27 +52,10 @@ async function chartErrors(api: KubeApi, charts: readonly Chart[]): Promise<stri
       if (release.status !== 'deployed')
         return [`${releaseId(chart)} has status ${release.status}. ${update}`]
       const own = workloads.flat().filter((one) => belongsTo(chart, one))
-      const isCeph = chart.preset && chart.name === rookClusterRelease
-      const reasons = [
-        ...own.flatMap((one) => whyUnready(one) ?? []),
-        ...(isCeph ? await cephErrors(api, chart) : []),
-      ]
+      const reasons = own.flatMap((one) => whyUnready(one) ?? [])
       return reasons.map((reason) => `${releaseId(chart)}: ${reason}`)
     }),
   )
   const hasNetwork = charts.some(({ preset }) => preset?.isPodNetwork)
   return [...problems.flat(), ...(hasNetwork ? await podNetworkErrors(api) : [])]
-}
-
-/** The chart has no pods. Rook's operator starts them. */
-async function cephErrors(api: KubeApi, chart: Chart): Promise<string[]> {
-  type CephCluster = KubeObject & {
-    status?: { phase?: string; message?: string; ceph?: { health?: string } }
-  }
-  const path = `/apis/ceph.rook.io/v1/namespaces/${chart.namespace}/cephclusters`
-  return (await api.list<CephCluster>(path)).items.flatMap(({ status: { phase, message, ceph } = {} }) => {
-    if (phase !== 'Ready' && phase !== 'Connected')
-      return `Ceph is not ready: ${message ?? 'it has not reported yet'}`
-    return ceph?.health === 'HEALTH_ERR' ? 'Ceph reports HEALTH_ERR' : []
-  })
 }

@@ -5,6 +5,7 @@ import type { ControlPlane } from '../../../control-plane/control-plane.ts'
 import type { Machine } from '../../../core/inventory.ts'
 import { fromGoJson } from '../../../kube/api/go-json.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
+import { openCephGate } from '../../../operations/ceph/gate.ts'
 import { describeLosses, findLosses } from '../../../operations/cluster/losses.ts'
 import type { Cluster, Operation } from '../../../operations/operation.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
@@ -47,6 +48,7 @@ export async function openDrillContext(
     etcdIdentity: { ...identity, proxy: tunnel ?? identity.proxy },
     ownApiserver: (master) => ownApiserver(controlPlane, master, tunnel),
   })
+  const ceph = openCephGate(operation, () => cluster)
   const { returnsWithinMs, isSlow } = cloud.limits
   const timing = isSlow
     ? { fullStrengthTimeoutMs: returnsWithinMs, observeEveryMs, ...(proxy ? proxied : {}) }
@@ -61,6 +63,7 @@ export async function openDrillContext(
     timing,
     injector: openInjector(cluster.provider, operation.home.cache),
     healing: await hostHealing(declaration.cluster, controlPlane, request),
+    whyStorageIsDegraded: async () => (await ceph.obstacle({ timeoutMs: 0 }))?.reason,
     nodeAddresses: () => nodeAddresses(kubeconfig),
     ...(cloud.faults.hasVolumes
       ? { lossesOn: async (machines) => describeLosses(await findLosses(operation, cluster, machines)) }

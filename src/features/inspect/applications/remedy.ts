@@ -1,4 +1,5 @@
 import { quote } from '../../../base/exec/ssh-command.ts'
+import { isOsd } from '../../../kube/scheduling/operators.ts'
 import { hostnameLabel, workloadKey, zoneLabel } from '../../../kube/scheduling/read.ts'
 import { acceptAnnotation, type Replica } from '../../../kube/scheduling/replica.ts'
 import type { Snapshot } from '../../../kube/scheduling/snapshot.ts'
@@ -67,6 +68,8 @@ function manualFix(
   if (outlook === noWorkerLeft.outlook) return 'Add a worker elsewhere'
   if (cause === 'nfs') return 'Move its data to storage that does not depend on one node'
   if (cause === 'dependency') return 'Let what it depends on survive that loss'
+  if (isOsd(pod))
+    return 'Give each pool three replicas, a `failureDomain` of host or zone, and OSDs in three of those'
   if (quorumOf(workload) > 1) return 'Spread at least three members so that no node or zone has half of them'
   if (kind === 'Pod') return 'Run it as a Deployment with two replicas'
   if (kind === 'DaemonSet') return 'Let it run on more nodes and zones'

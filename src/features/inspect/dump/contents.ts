@@ -1,6 +1,7 @@
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { z } from 'zod'
 import { InvalidInputError } from '../../../base/errors.ts'
+import { rookGroup } from '../../../kube/api/ceph.ts'
 import { dropNulls } from '../../../kube/api/go-json.ts'
 import type { Pod } from '../../../kube/api/objects.ts'
 import { isDaemonSetPod } from '../../../kube/kubeadm/pod-clients.ts'
@@ -53,7 +54,9 @@ const groups = new Map([
 ])
 
 /** kubectl fails for a resource that the cluster does not serve. */
-const builtIn = [...groups.keys()].filter((one) => !routeKinds.some(({ resource }) => resource === one))
+const builtIn = [...groups.keys()].filter(
+  (one) => groups.get(one) !== rookGroup && !routeKinds.some(({ resource }) => resource === one),
+)
 
 export const dumpCommand = `kubectl get ${builtIn.join()} -A -o json --show-managed-fields > dump.json`
 
