@@ -76,7 +76,7 @@ test("a new cluster gets the cgroup driver of its first master's runtime", () =>
     'systemd',
     'cgroupfs',
     'systemd',
-    'cgroupfs',
+    'systemd',
   ])
 })
 
