@@ -6,10 +6,11 @@ import {
   edit,
   type Fault,
   isRepairable,
+  keepCopy,
+  printLines,
   quoted,
   type Rule,
   restartKubelet,
-  shellWord,
   stopEtcd,
   sudo,
   withHoldfast,
@@ -124,6 +125,9 @@ const unmountedDisk: Rule = (host) => {
   }
 }
 
+/** Without `nofail`, a disk that is absent sends the boot to emergency mode, which has no SSH. Without the rest, etcd would start empty. */
+const mountOptions = 'nofail,x-systemd.required-by=kubelet.service,x-systemd.before=kubelet.service'
+
 const manualMount: Rule = ({ name, etcd, isMachine }) => {
   if (!etcd?.manualMount || isMachine) return undefined
   const { mountPoint, source, type, isBind } = etcd.manualMount
@@ -136,8 +140,14 @@ const manualMount: Rule = ({ name, etcd, isMachine }) => {
     evidence: ['It is mounted now, but neither /etc/fstab nor a mount unit does that at boot.'],
     fix: {
       advice: 'Add it to /etc/fstab.',
-      commands: isBind ? [] : [`echo ${shellWord(`${entry} ${type} defaults 0 2`)} | sudo tee -a /etc/fstab`],
-      cost: costs.none,
+      commands: isBind
+        ? []
+        : [
+            keepCopy('/etc/fstab'),
+            // The last line may lack its end.
+            `${printLines(['', `${entry} ${type} ${mountOptions} 0 2`])} | sudo tee -a /etc/fstab`,
+          ],
+      cost: `${costs.none} If the disk is absent at a boot, the kubelet does not start.`,
     },
   }
 }

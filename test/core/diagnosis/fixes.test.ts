@@ -1,4 +1,8 @@
-import { describe, expect, test } from 'vitest'
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { bootFindings, diagnose } from '../../../src/core/diagnosis/diagnose.ts'
 import { crashing, down, file, healthy, named, pod, recorded, recordings, setting } from './hosts.ts'
 
@@ -8,6 +12,12 @@ function causeOf(change: (host, facts) => unknown, masters = 1) {
   change(facts.hosts[0], facts)
   const [first] = diagnose(facts).causes
   return { ...first, script: first.fix.commands.join('\n') }
+}
+
+function scratch(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'hf-fixes-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  return folder
 }
 
 const history = (fields = {}) => ({
@@ -433,4 +443,21 @@ test.each([
   })
 
   expect(found).toMatchObject({ id, script: expect.stringMatching(pattern) })
+})
+
+test('a disk that is added to fstab holds up the kubelet, and not the boot', () => {
+  const [facts, fstab] = [healthy(), join(scratch(), 'fstab')]
+  const root = 'LABEL=root / ext4 defaults 0 1'
+  writeFileSync(fstab, root)
+  facts.hosts[0].etcd.manualMount = { mountPoint: '/my etcd', type: 'xfs', source: 'UUID=1', isBind: false }
+
+  const script = diagnose(facts).nextBoot[0].fix.commands.join('\n')
+  execFileSync('sh', ['-ec', script.replaceAll('sudo ', '').replaceAll('/etc/fstab', fstab)])
+
+  expect(readFileSync(fstab, 'utf8').split('\n')).toEqual([
+    root,
+    'UUID=1 /my\\040etcd xfs nofail,x-systemd.required-by=kubelet.service,x-systemd.before=kubelet.service 0 2',
+    '',
+  ])
+  expect(readFileSync(`${fstab}.before-fix`, 'utf8')).toBe(root)
 })
