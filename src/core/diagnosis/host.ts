@@ -43,11 +43,17 @@ export const isFull = ({
 }: Pick<Disk, 'freeBytes' | 'freeInodes'> & Partial<Disk>): boolean =>
   freeBytes < (mountPoint === '/run' ? 1e6 : minFreeBytes) || freeInodes === 0
 
+/** Databases and brokers call their journals NAME.log too, so outside /var/log the name must tell. */
+const logPaths = [
+  /^\/var\/log\/(syslog|messages|pods\/.*\.log|(.*\/)?[a-z][\w-]*\.log)[-.\d]*$/,
+  /^\/run\/containerd\/.*\/log\.json$/,
+  /[/_.-](debug|error|access|stdout|stderr)\.log[-.\d]*$/,
+]
+
 /** Databases keep data in /var/log too, and the law may require audit logs. */
 const isLog = (path: string): boolean =>
-  /(^\/var\/log\/(syslog|messages|pods\/.*\.log)|^\/run\/containerd\/.*\/log\.json|\/[a-z][\w-]*\.log)[-.\d]*$/.test(
-    path,
-  ) && !/audit|sql|maria|mongo|kafka|redo|raft|\/(wal|volumes)\//i.test(path)
+  logPaths.some((pattern) => pattern.test(path)) &&
+  !/audit|sql|maria|mongo|kafka|redo|raft|\/(wal|volumes)\//i.test(path)
 
 function fullDisk(host: ExaminedHost, disk: Disk): Fault {
   const { mountPoint, paths, freeBytes, freeInodes, largest } = disk

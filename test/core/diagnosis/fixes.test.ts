@@ -461,3 +461,22 @@ test('a disk that is added to fstab holds up the kubelet, and not the boot', () 
   ])
   expect(readFileSync(`${fstab}.before-fix`, 'utf8')).toBe(root)
 })
+
+test.each([
+  ['/var/log/syslog.1', true],
+  ['/var/log/haproxy.log', true],
+  ['/var/log/pods/shop_web-1_0f/web/0.log', true],
+  ['/run/containerd/io.containerd.runtime.v2.task/k8s.io/0f/log.json', true],
+  ['/var/lib/etcd/debug.log', true],
+  ['/srv/www/shop-access.log.1', true],
+  ['/var/log/kubernetes/audit.log', false],
+  ['/opt/local-path-provisioner/pvc-1_shop_broker/kahadb/db-12.log', false],
+  ['/data/bookkeeper/ledgers/current/a1.log', false],
+  ['/srv/shop/orders.log', false],
+])('the fix for a full disk empties %s: %s', (path, isEmptied) => {
+  const { script } = causeOf((host) =>
+    Object.assign(host.disks[0], { freeBytes: 0, largest: [{ path, sizeBytes: 1e9 }] }),
+  )
+
+  expect(script.includes('truncate')).toBe(isEmptied)
+})
