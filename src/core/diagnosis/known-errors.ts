@@ -113,12 +113,25 @@ function ofLayers(host: ExaminedHost, link: Link, error: string): Cause | undefi
   const hasServed = host.history?.served.some((one) => one.image === image)
   if (host.runtime.name !== 'containerd' || !(folder || (program && hasServed))) return undefined
   const snapshotter = host.settings.find(({ key }) => key.endsWith('.snapshotter'))?.value || 'overlayfs'
-  return {
+  const cause = {
     id: 'runtime-data',
     why: folder
       ? `unpacked layers in ${folder} are missing, but containerd still lists them`
       : `${program} is damaged in the unpacked layers of ${image}, which has run here before`,
     evidence: [],
+  }
+  // The layers are then the only copy, and the kubelet does not pull an image that containerd still lists.
+  if (host.settings.some(({ key, value }) => key.endsWith('.discard_unpacked_layers') && value === 'true'))
+    return {
+      ...cause,
+      fix: {
+        advice: `With discard_unpacked_layers, containerd cannot unpack an image again. Remove ${folder ? 'each affected image' : image} and its containers with crictl, and then pull or import it.`,
+        commands: [],
+        cost: 'An image that you can neither pull nor import is lost.',
+      },
+    }
+  return {
+    ...cause,
     fix: {
       advice: 'Remove the layers that no running container uses, so that containerd unpacks them again.',
       commands: [
@@ -127,7 +140,7 @@ function ofLayers(host: ExaminedHost, link: Link, error: string): Cause | undefi
         ...forgetLayers(snapshotter),
         ...restarts(host, ['runtime']),
       ],
-      cost: 'Containers that have exited are deleted, and running ones keep running. With discard_unpacked_layers, the images must be pulled again.',
+      cost: 'Containers that have exited are deleted, and running ones keep running. An image that was pulled with discard_unpacked_layers must be removed and pulled again.',
     },
   }
 }

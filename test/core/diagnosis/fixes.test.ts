@@ -480,3 +480,17 @@ test.each([
 
   expect(script.includes('truncate')).toBe(isEmptied)
 })
+
+test.each([
+  ['true', false],
+  ['false', true],
+])('with discard_unpacked_layers = %s, damaged layers are removed: %s', (value, isRemoved) => {
+  const { id, script } = causeOf((host) => {
+    const key = 'plugins.io.containerd.grpc.v1.cri.containerd.discard_unpacked_layers'
+    host.settings.push({ consumer: 'runtime', file: host.runtime.configFile, key, value, line: 9 })
+    host.history = history({ served: [pod(host, 'apiserver')] })
+    down(host, 'apiserver', { crash: 'exec /usr/local/bin/kube-apiserver: exec format error' })
+  })
+
+  expect([id, script.includes(' remove')]).toEqual(['runtime-data', isRemoved])
+})
