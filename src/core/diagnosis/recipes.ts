@@ -1,8 +1,8 @@
 import { kubeletCertificateFix } from './certificates.ts'
 import { hostOf } from './credentials.ts'
-import { clear, storedKubeletConfigFix } from './edits.ts'
+import { clear, restarts, storedKubeletConfigFix } from './edits.ts'
 import type { ExaminedHost, Facts } from './facts.ts'
-import { type Fix, into, noLoss, printLines, shellWord, sudo } from './finding.ts'
+import { type Fix, inOrder, into, noLoss, printLines, shellWord, sudo } from './finding.ts'
 import { canSign, kubeadmPhase, pki } from './kubeadm.ts'
 import { servesApi } from './links.ts'
 import { fileAt, folderOf, realPath, settingOf } from './settings.ts'
@@ -166,18 +166,25 @@ const hostsFile: Recipe = ({ clear, path }) => ({
   cost: 'Its other entries are lost.',
 })
 
-/** containerd would collect every image that its new database does not list. */
+/**
+ * containerd would collect every image that its new database does not list. Containers outlive it, and the kubelet
+ * would start each of them a second time, on the same volumes.
+ */
 const runtimeData: Recipe = ({ host, setting }) => {
   const root = settingOf(host, 'runtime', 'root')?.path ?? folderOf(folderOf(setting.path ?? ''))
   return {
     advice:
-      'Move the whole directory aside, so that containerd starts empty, and the old images stay on the disk.',
+      'Move the whole directory aside, so that containerd starts empty, and the old images stay on the disk. If the last command prints process IDs, containers still run, and it starts nothing: reboot the host then.',
     commands: [
       sudo('systemctl', 'stop', 'kubelet', 'containerd'),
       sudo('mkdir', '-p', `${root}/before-fix`),
-      sudo('sh', '-c', `mv --backup=t ${shellWord(root)}/io.containerd.* ${shellWord(root)}/before-fix`),
+      inOrder([
+        sudo('sh', '-c', `mv --backup=t ${shellWord(root)}/io.containerd.* ${shellWord(root)}/before-fix`),
+        sudo('sh', '-c', '! pgrep -x containerd-shim'),
+        ...restarts(host, ['runtime']),
+      ]),
     ],
-    cost: "containerd forgets all images and containers. A host that cannot pull needs its images imported again. Reboot if containers still run. etcd's data and volumes stay.",
+    cost: "containerd forgets all images and containers, also those that Docker keeps there, and every pod on this host restarts. A host that cannot pull needs its images imported again. etcd's data and volumes stay.",
   }
 }
 

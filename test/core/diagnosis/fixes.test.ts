@@ -1,5 +1,5 @@
-import { execFileSync } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -493,4 +493,23 @@ test.each([
   })
 
   expect([id, script.includes(' remove')]).toEqual(['runtime-data', isRemoved])
+})
+
+test.each([
+  ['run', 0, []],
+  ['have ended', 1, ['daemon-reload', 'restart containerd', 'restart kubelet']],
+])('containerd starts without its database only if no container is left: they %s', (_, status, started) => {
+  const { id, fix } = causeOf((host) => {
+    file(host, '/meta.db').error = 'invalid database'
+    host.runtime.state = 'crashing'
+  })
+  const folder = scratch()
+  const programs = { sudo: 'exec "$@"', mv: '', pgrep: `exit ${status}`, systemctl: 'echo "$@"' }
+  for (const [name, text] of Object.entries(programs))
+    writeFileSync(join(folder, name), `#!/bin/sh\n${text}`, { mode: 0o755 })
+  symlinkSync('/bin/sh', join(folder, 'sh'))
+
+  const { stdout } = spawnSync('/bin/sh', ['-c', fix.commands.at(-1)], { env: { PATH: folder } })
+
+  expect([id, String(stdout).split('\n').filter(Boolean)]).toEqual(['runtime-data', started])
 })
