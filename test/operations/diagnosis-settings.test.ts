@@ -285,8 +285,28 @@ describe('a firewall', () => {
       '\t}',
       '}',
     ].join('\n')
-  const blocked = (name: string, text: string) =>
-    blocksIn(new Map([[name, { ok: true, text }]]), [6443], 'eth0')
+  const blocked = (name: string, text: string) => blocksIn(new Map([[name, { ok: true, text }]]), [6443])
+
+  test.each([
+    ['eth1', 0],
+    ['wg0', 0],
+    ['docker0', 1],
+    ['cni0', 1],
+    ['eth2', 1],
+  ])('that admits only %s has %d blocks', (device, count) => {
+    const devices = `lo               UNKNOWN        127.0.0.1/8 ::1/128
+eth0             UP             203.0.113.5/24 metric 100 fe80::1/64
+eth1@if7         UP             10.0.0.1/24
+eth2             DOWN           10.1.0.1/24
+wg0              UNKNOWN        10.8.0.1/24
+docker0          UP             172.17.0.1/16
+cni0             UP             10.244.0.1/24`
+    const answers = { devices, nftables: nftables('drop', `iifname "${device}" accept`) }
+
+    expect(
+      blocksIn(new Map(Object.entries(answers).map(([name, text]) => [name, { ok: true, text }])), [6443]),
+    ).toHaveLength(count)
+  })
 
   test.each([
     ['drop', 'tcp dport { 22, 80 } accept', true],
@@ -297,6 +317,7 @@ describe('a firewall', () => {
     ['drop', 'tcp dport { 22, 6443 } accept', false],
     ['drop', 'jump zone', false],
     ['drop', 'ip saddr 10.0.0.0/8 accept', false],
+    ['drop', 'ip6 saddr fd00::/8 accept', false],
     ['drop', 'tcp dport @allowed accept', false],
     ['drop', 'tcp dport vmap { 22 : drop, 6443 : accept }', false],
     ['accept', 'ip saddr 10.0.0.9 tcp dport 6443 drop', false],

@@ -87,7 +87,7 @@ const conditions: [string, (values: string[], connection: Connection) => boolean
   ],
   ['meta l4proto|ip protocol', (values) => values.includes('tcp') || values.includes('6')],
   ['ct state', (values) => values.includes('new') || values.includes('0x8')],
-  ['ct status|udp [sd]port|icmp(?:v6)? type|ip6 \\w+', () => false],
+  ['ct status|udp [sd]port|icmp(?:v6)? type|ip6 (?![sd]addr)\\w+', () => false],
 ]
 
 /** Undefined if the rule has a condition that this does not know, such as a source address or a named set. */
@@ -167,14 +167,33 @@ function blockOf(table: Table, name: string, chain: Chain, connection: Connectio
       ]
 }
 
-/** @param device the one through which other machines connect */
-export function blocksIn(answers: Answers, ports: readonly number[], device = 'eth0'): Block[] {
-  const devices: Record<string, string[]> = { input: [device, 'lo'], output: ['lo'], postrouting: ['lo'] }
+const ofContainers =
+  /^(docker|br-[\da-f]{12}|virbr|veth|cni|flannel|cali|tunl|vxlan\.|cilium|lxc|weave|kube-)/
+
+/** The interfaces through which other machines can connect. */
+function entrancesIn(answers: Answers): string[] {
+  const found = linesOf(answers, 'devices').flatMap((line) => {
+    const [, name = 'lo', state] = /^([^\s@]+)\S* +(\S+) +(?!fe80)\S/.exec(line) ?? []
+    return name === 'lo' || state === 'DOWN' || ofContainers.test(name) ? [] : name
+  })
+  return found.length > 0 ? found : ['eth0']
+}
+
+/** A chain stops other machines only if it does so on every interface: a public one is often closed on purpose. */
+export function blocksIn(answers: Answers, ports: readonly number[]): Block[] {
+  const sides: Record<string, string[][]> = {
+    input: [entrancesIn(answers), ['lo']],
+    output: [['lo']],
+    postrouting: [['lo']],
+  }
   return [...nftTables(linesOf(answers, 'nftables')), legacyTable(linesOf(answers, 'iptables'))].flatMap(
     (table) =>
       [...table].flatMap(([name, chain]) =>
-        (devices[chain.hook ?? ''] ?? []).flatMap((one) =>
-          ports.flatMap((port) => blockOf(table, name, chain, { port, device: one })),
+        (sides[chain.hook ?? ''] ?? []).flatMap((devices) =>
+          ports.flatMap((port) => {
+            const found = devices.flatMap((device) => blockOf(table, name, chain, { port, device }))
+            return found.length === devices.length ? found.slice(0, 1) : []
+          }),
         ),
       ),
   )

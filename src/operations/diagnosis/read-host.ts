@@ -193,7 +193,7 @@ function factsOf(found: Survey, read: Awaited<ReturnType<typeof readFiles>>, ask
     cgroupVersion: clock.cgroupVersion,
     ...system,
     unresolved: pods.unresolvedIn(read.second),
-    blocks: blocksIn(read.second, [...served, ports.etcd.main.peer], system.device),
+    blocks: blocksIn(new Map([...first, ...read.second]), [...served, ports.etcd.main.peer]),
     swap: disks.swapIn(first),
     disks: read.disks,
     ...services,
