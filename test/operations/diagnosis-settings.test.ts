@@ -347,6 +347,17 @@ cni0             UP             10.244.0.1/24`
   })
 
   test.each([
+    ['filter', 'INPUT', 'iifname != "lo" drop', '-p tcp --dport 6443 -j ACCEPT'],
+    ['nat', 'POSTROUTING', 'masquerade', '-o lo -j ACCEPT'],
+  ])("in iptables' own table %s is opened with iptables", (table, chain, rule, opening) => {
+    const hook = `type ${table} hook ${chain.toLowerCase()} priority 0; policy accept;`
+
+    expect(
+      blocked('nftables', `table ip ${table} {\n\tchain ${chain} {\n\t\t${hook}\n\t\t${rule}\n\t}\n}`),
+    ).toMatchObject([{ opening: `iptables-nft -t ${table} -I ${chain} ${opening}`.split(' ') }])
+  })
+
+  test.each([
     ['-p tcp -m tcp --dport 22 -j ACCEPT', 1],
     ['-p tcp -m multiport --dports 22,6000:7000 -j ACCEPT', 0],
     ['! -i eth1 -j ACCEPT', 0],

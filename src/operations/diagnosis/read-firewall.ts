@@ -21,6 +21,12 @@ interface Chain {
 
 type Table = Map<string, Chain>
 
+/** A rule from nft can make iptables reject its own table as incompatible, and kube-proxy and Docker need to read that. */
+const insertionInto = ([family = '', table = '']: readonly string[], chain: string): string[] =>
+  family === 'ip' && /^(filter|nat)$/.test(table) && /^(INPUT|OUTPUT|POSTROUTING)$/.test(chain)
+    ? ['iptables-nft', '-t', table, '-I', chain]
+    : ['nft', 'insert', 'rule', family, table, chain]
+
 function nftTables(lines: readonly string[]): Table[] {
   const tables: Table[] = []
   let [place, chain]: [string[], Chain | undefined] = [[], undefined]
@@ -31,7 +37,7 @@ function nftTables(lines: readonly string[]): Table[] {
     if (family) tables.push(new Map())
     if (family) place = [family, table]
     else if (name && /^(ip|inet)$/.test(place[0] ?? '')) {
-      chain = { insertion: ['nft', 'insert', 'rule', ...place, name], rules: [] }
+      chain = { insertion: insertionInto(place, name), rules: [] }
       tables.at(-1)?.set(name, chain)
     } else if (line === '\t}') chain = undefined
     else if (chain && hook) Object.assign(chain, { hook, drops: policy === 'drop' })
@@ -153,7 +159,7 @@ function blockOf(table: Table, name: string, chain: Chain, connection: Connectio
     walk(table, name, connection, isStrict) ?? (chain.drops ? 'policy drop' : 'open')
   const certain = endOf(true)
   const rule = certain === 'open' && isLocal ? endOf(false) : certain
-  const place = chain.insertion.filter((word) => !/^(insert|rule|-I)$/.test(word)).join(' ')
+  const place = chain.insertion.filter((word) => !/^(insert|rule|-I|-t)$/.test(word)).join(' ')
   return rule === 'open'
     ? []
     : [
