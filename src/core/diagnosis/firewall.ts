@@ -7,17 +7,20 @@ import { isBroken, podOf } from './links.ts'
 export function firewallFix({ otherUnits, blocks }: ExaminedHost, port: number): Fix {
   const runs = (name: string): boolean =>
     otherUnits.some((unit) => unit.name === name && unit.state === 'running')
-  const own = blocks.filter((block) => block.port === port && block.isCertain)
+  const own = blocks.filter(
+    (block) =>
+      block.port === port && block.isCertain && !(runs('firewalld') && block.opening.includes('firewalld')),
+  )
+  // ufw's unit is active even while ufw is disabled, and its own chains never give a certain block.
   const managed = runs('firewalld')
     ? [[], ['--permanent']].map((flags) => sudo('firewall-cmd', ...flags, `--add-port=${port}/tcp`))
-    : runs('ufw') && !own.some(({ isLocal }) => isLocal)
+    : runs('ufw') && own.length === 0
       ? [sudo('ufw', 'allow', `${port}/tcp`)]
-      : undefined
-  const found =
-    managed || !own[0] ? '' : ` The host has "${own[0].rule}". Change the file that loads it at boot too.`
+      : []
+  const found = !own[0] ? '' : ` The host has "${own[0].rule}". Change the file that loads it at boot too.`
   return {
     advice: `Allow TCP port ${port} between the nodes, in each firewall on the way.${found}`,
-    commands: managed ?? [...new Set(own.map(({ opening }) => sudo(...opening)))],
+    commands: [...managed, ...new Set(own.map(({ opening }) => sudo(...opening)))],
     cost: `Every machine that can reach the host can then connect to port ${port}.`,
   }
 }

@@ -513,3 +513,19 @@ test.each([
 
   expect([id, String(stdout).split('\n').filter(Boolean)]).toEqual(['runtime-data', started])
 })
+
+test.each([
+  ['ufw', 'site', ['nft']],
+  ['ufw', undefined, ['ufw']],
+  ['firewalld', 'site', ['firewall-cmd', 'firewall-cmd', 'nft']],
+  ['firewalld', 'firewalld', ['firewall-cmd', 'firewall-cmd']],
+])('while %s runs, a port that is blocked in the table %s is opened with %j', (name, table, programs) => {
+  const { id, fix } = causeOf((host) => {
+    host.otherUnits = [{ name, state: 'running', startsAtBoot: true }]
+    const opening = ['nft', 'insert', 'rule', 'inet', table, 'input']
+    if (table) host.blocks.push({ port: 6443, isLocal: false, isCertain: true, rule: 'drop', opening })
+    else host.endpoint.error = 'i/o timeout'
+  })
+
+  expect([id, fix.commands.map((one) => one.split(' ')[1])]).toEqual(['endpoint-blocked', programs])
+})
