@@ -1,5 +1,4 @@
 import { andList, truncated } from '../../spec/nearest.ts'
-import { masterManifests } from '../plan/host-node.ts'
 import type { Certificate, ExaminedHost, Facts } from './facts.ts'
 import {
   costs,
@@ -16,6 +15,7 @@ import {
   withHoldfast,
 } from './finding.ts'
 import { canSign, hasMatchingKubeadm, kubeadmPhase } from './kubeadm.ts'
+import { componentsOf } from './links.ts'
 import { fileAt } from './settings.ts'
 import { rotatedCertificate as rotated } from './usual.ts'
 
@@ -140,7 +140,7 @@ const ofControlPlane: Rule = (host, facts) => {
   const { invalid, hasExpired, evidence } = found
   const isOnlyAdmin = invalid.every(({ name }) => name === 'admin.conf')
   const offline = [...new Set(invalid.map(keyOf))].filter((key) => !host.files.includes(key))
-  const restart = isOnlyAdmin ? [] : [restartPods(...masterManifests), restartKubelet]
+  const restart = isOnlyAdmin ? [] : [restartPods(...componentsOf(host)), restartKubelet]
   return {
     id: hasExpired ? 'certificates-expired' : 'certificates-not-yet-valid',
     link: isOnlyAdmin ? 'endpoint' : 'host',

@@ -529,3 +529,15 @@ test.each([
 
   expect([id, fix.commands.map((one) => one.split(' ')[1])]).toEqual(['endpoint-blocked', programs])
 })
+
+test('a renewal does not end an external etcd on the same host', () => {
+  const { script } = causeOf((host) => {
+    host.certificates.find(({ name }) => name === 'apiserver').validTo = '2020-01-01T00:00:00.000Z'
+    host.etcd = undefined
+    down(host, 'apiserver')
+  })
+
+  expect(script).toMatch(
+    /certs renew all\nsudo pkill .* -x 'kube-apiserver\|kube-controller\|kube-scheduler'/,
+  )
+})
