@@ -5,6 +5,7 @@ import {
   costs,
   edit,
   type Fix,
+  inOrder,
   into,
   quoted,
   type Rule,
@@ -24,12 +25,13 @@ function lacksDriver({ runtime, kubelet, cgroupVersion }: ExaminedHost): boolean
   return !!own && !!wanted && own !== wanted && !isTold && !(own === 'cgroupfs' && cgroupVersion === 1)
 }
 
-/** The file may be missing or leave the setting out, and some versions do not dump its default. */
-function driverCommands({ runtime, kubelet }: ExaminedHost): string[] {
+/** The file may be missing or leave the setting out, and some versions do not dump its default. It may hold passwords. */
+function driverCommands({ runtime, kubelet }: ExaminedHost): [dump: string, install: string] {
   const [file = '', setting] = [runtime.configFile, `SystemdCgroup = ${kubelet.cgroupDriver === 'systemd'}`]
-  const rewrite = `sed -E -e '/[Ss]ystemdCgroup *=/d' -e '/^ *\\[.*\\.runtimes\\.runc\\.options\\]/a ${setting}'`
+  const [runc, key] = ['/^ *\\[.*\\.runtimes\\.runc\\.options\\]/', '/[Ss]ystemdCgroup *=.*/']
+  const rewrite = `sed -E -e '${runc},/^ *\\[/{${key}d}' -e 's${key}${setting}/' -e '${runc}a ${setting}'`
   return [
-    into(`${file}.new`, `${sudo('containerd', `--config=${file}`, 'config', 'dump')} | ${rewrite}`, '644'),
+    into(`${file}.new`, `${sudo('containerd', `--config=${file}`, 'config', 'dump')} | ${rewrite}`),
     `${sudo('grep', '-q', setting, `${file}.new`)} && ${sudo('mv', '--backup=t', `${file}.new`, file)}`,
   ]
 }
@@ -72,13 +74,12 @@ const criDisabled: Rule = (host) => {
 const cgroupDriver: Rule = (host) => {
   const { runtime, kubelet } = host
   if (!lacksDriver(host) || runtime.disablesCri) return undefined
+  const [dump, install] = driverCommands(host)
   const fix: Fix = {
     advice: `Set SystemdCgroup = ${kubelet.cgroupDriver === 'systemd'} in the runc options in ${runtime.configFile}, and replace the pods' sandboxes. The commands rewrite the file with all effective settings.`,
     commands: [
-      ...driverCommands(host),
-      sudo('systemctl', 'restart', 'containerd'),
-      replaceSandboxes,
-      restartKubelet,
+      dump,
+      inOrder([install, sudo('systemctl', 'restart', 'containerd'), replaceSandboxes, restartKubelet]),
     ],
     cost: driverCost,
   }

@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -540,4 +540,45 @@ test('a renewal does not end an external etcd on the same host', () => {
   expect(script).toMatch(
     /certs renew all\nsudo pkill .* -x 'kube-apiserver\|kube-controller\|kube-scheduler'/,
   )
+})
+
+describe('the fix for the cgroup driver', () => {
+  const table = (name: string): string =>
+    `  [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.${name}.options]`
+
+  /** Runs it where `containerd config dump` prints these lines. */
+  function applied(dump: string[]) {
+    const folder = scratch()
+    const configFile = join(folder, 'config.toml')
+    writeFileSync(configFile, '', { mode: 0o600 })
+    writeFileSync(join(folder, 'dump'), dump.map((line) => `${line}\n`).join(''))
+    const { script } = causeOf((host) => {
+      host.cgroupVersion = 2
+      host.kubelet.cgroupDriver = 'systemd'
+      Object.assign(host.runtime, { configFile, cgroupDriver: 'cgroupfs', tellsDriver: false })
+      down(host, 'etcd')
+    })
+    const sudo =
+      'sudo() { case $1 in containerd) cat dump;; install|test|grep|mv) "$@";; *) echo "$@";; esac; }'
+    const { stdout } = spawnSync('sh', ['-c', `${sudo}\n${script}`], { cwd: folder })
+    return {
+      lines: readFileSync(configFile, 'utf8').trimEnd().split('\n'),
+      mode: statSync(configFile).mode & 0o777,
+      endsPods: stdout.includes('tasks kill'),
+    }
+  }
+
+  test.each([[['    SystemdCgroup = false']], [[]]])('covers all runtimes, if runc has %j', (own) => {
+    const other = (name: string, value: boolean) => [table(name), `    SystemdCgroup = ${value}`]
+
+    expect(applied([...other('nvidia', false), table('runc'), ...own, ...other('youki', true)])).toEqual({
+      lines: [...other('nvidia', true), table('runc'), 'SystemdCgroup = true', ...other('youki', true)],
+      mode: 0o600,
+      endsPods: true,
+    })
+  })
+
+  test('ends no pod if it cannot rewrite the file', () => {
+    expect(applied([]).endsPods).toBe(false)
+  })
 })
