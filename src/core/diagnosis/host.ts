@@ -161,8 +161,13 @@ const manualMount: Rule = ({ name, etcd, isMachine }) => {
 const changedAddress: Rule = (host, facts) => {
   const { name, addresses, device, etcd } = host
   const old = etcd?.address ?? ''
-  if (!/^[\d.]+$/.test(old) || addresses.length === 0 || addresses.includes(old)) return undefined
+  if (!/^[1-9][\d.]+$/.test(old) || addresses.length === 0 || addresses.includes(old)) return undefined
   if (settingOf(host, 'etcd', '--advertise-client-urls')?.earlier) return undefined
+  const isBound = host.settings.some(
+    ({ key, value }) => /^--listen-\w+-urls$/.test(key) && value?.includes(`//${old}:`),
+  )
+  // Behind NAT, a host advertises an address that it does not have.
+  if (!isBound && !isTroubled(host)) return undefined
   const own = addresses.filter((one) => /^(?!127\.)[\d.]+$/.test(one))
   const giveBack = `If no other machine has ${old} now, give it back to this host, also in its network configuration or DHCP.`
   const subnetOf = (address: string): string => address.replace(/\d+$/, '')

@@ -217,6 +217,25 @@ const ofOneMaster: [string, (host) => unknown, string[], string[]?][] = [
     ['address-changed a'],
   ],
   [
+    'an address that etcd advertises, but that NAT provides',
+    (host) => Object.assign(host.etcd, { address: '203.0.113.5' }),
+    [],
+  ],
+  [
+    'etcd on the wildcard address',
+    (host) => {
+      host.etcd.address = '0.0.0.0'
+      setting(host, 'etcd', '--listen-client-urls', { value: 'https://0.0.0.0:2379' })
+    },
+    [],
+  ],
+  [
+    'an address that is gone, and that only etcd listens on',
+    (host) => Object.assign(host, { addresses: ['127.0.0.1', '10.9.9.9'] }),
+    [],
+    ['address-changed a'],
+  ],
+  [
     'a scheduler that was not restarted after a renewal',
     (host) =>
       pod(host, 'scheduler').errors.push('error retrieving resource lock kube-system/x: Unauthorized'),
