@@ -8,6 +8,7 @@ import { runProbes } from '../../src/base/exec/probes.ts'
 import { editFix } from '../../src/core/diagnosis/edits.ts'
 import { bytesField, numberField } from '../../src/kube/etcd/protobuf.ts'
 import { podEntries, tomlEntries, unitEntries, yamlEntries } from '../../src/operations/diagnosis/entries.ts'
+import { diskProbes, swapIn } from '../../src/operations/diagnosis/read-disks.ts'
 import { examineFiles } from '../../src/operations/diagnosis/read-files.ts'
 import { blocksIn } from '../../src/operations/diagnosis/read-firewall.ts'
 import { historyProbes, readStored } from '../../src/operations/diagnosis/read-history.ts'
@@ -366,4 +367,22 @@ cni0             UP             10.244.0.1/24`
       count,
     )
   })
+})
+
+test.each([
+  ['multi-user.target.wants', 'ExecStart=/sbin/swapoff -a', 0],
+  ['kubelet.service.requires', 'ExecStart=/bin/sh -c "swapoff --all"', 0],
+  ['multi-user.target.wants', 'ExecStop=/sbin/swapoff -a', 1],
+  ['multi-user.target.wants', 'ExecStartPre=-/sbin/swapoff /dev/zram0', 1],
+  ['.', 'ExecStart=/sbin/swapoff -a', 1],
+])('a service in %s with %s leaves %d swap entries', async (place, line, count) => {
+  const etc = scratch()
+  mkdirSync(join(etc, 'systemd/system', place), { recursive: true })
+  writeFileSync(join(etc, 'systemd/system', place, 'own.service'), `[Service]\n${line}\n`)
+  writeFileSync(join(etc, 'fstab'), '/swap.img none swap sw 0 0\n')
+  const probes = Object.entries(diskProbes)
+    .filter(([name]) => /^(fstab$|swapoff)/.test(name))
+    .map(([name, probe]) => [name, String(probe).replaceAll(/\/(etc|var)\//g, `${etc}/`)])
+
+  expect(swapIn(await runProbes(localHost(), Object.fromEntries(probes))).inFstab).toHaveLength(count)
 })

@@ -24,6 +24,8 @@ export const diskProbes: Probes = {
   maskedSwaps: "find /etc/systemd/system -maxdepth 1 -name '*.swap' -lname /dev/null",
   swapoffAtBoot:
     "grep -hs '^[^#]*swapoff' /var/spool/cron/root /var/spool/cron/crontabs/root /etc/crontab /etc/cron.d/* /etc/rc.local | wc -l",
+  swapoffUnits:
+    "grep -hsE '^ExecStart(Pre|Post)?=.*swapoff +(-v?a|--all)' /etc/systemd/system/*.wants/*.service /etc/systemd/system/*.requires/*.service | wc -l",
   bootFinished: 'systemctl show --value --property=FinishTimestampMonotonic',
 }
 
@@ -122,7 +124,9 @@ export function swapIn(first: Answers): ExaminedHost['swap'] {
   const units = propertiesIn(textOf(first, 'swapUnits'))
   const isTargetMasked = units.some((one) => one['Id'] === 'swap.target' && one['LoadState'] === 'masked')
   const isMasked =
-    isTargetMasked || linesOf(first, 'maskedSwaps').length > 0 || Number(textOf(first, 'swapoffAtBoot')) > 0
+    isTargetMasked ||
+    linesOf(first, 'maskedSwaps').length > 0 ||
+    ['swapoffAtBoot', 'swapoffUnits'].some((probe) => Number(textOf(first, probe)) > 0)
   return {
     active: first.get('swaps')?.ok ? linesOf(first, 'swaps').map((line) => line.replace(/\s.*/, '')) : [],
     inFstab: fstabIn(first).flatMap(({ line, source, type, isAtBoot }) =>
