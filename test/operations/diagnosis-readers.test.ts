@@ -93,3 +93,21 @@ test.each([
 
   expect(endpointIn(first, second, { addresses: ['10.0.0.1'], port: 6443 })?.error).toBe(error)
 })
+
+test.each([
+  ['etcd.service', false],
+  ['cri-containerd-0f.scope', true],
+])('a master without an etcd manifest, whose etcd runs in %s, needs one: %s', async (unit, needsOne) => {
+  const { '/etc/kubernetes/manifests/etcd.yaml': _etcd, ...outputs } = masterOutputs()
+
+  const host = await readHost(
+    hostWith({
+      ...outputs,
+      'find -L': 'kubelet.conf\npki/apiserver.crt\npki/etcd/server.crt',
+      'ss -Hltnp': 'LISTEN 0 4096 127.0.0.1:2379 0.0.0.0:* users:(("etcd",pid=7,fd=3))',
+      'ps -e': `7 S ${unit} 1 etcd`,
+    }),
+  )
+
+  expect([host.role, host.etcd !== undefined]).toEqual(['master', needsOne])
+})

@@ -59,7 +59,9 @@ function layoutIn(first: Answers, { addresses, listeners }: ReturnType<typeof sy
   // People copy all of pki/etcd to masters with external etcd.
   const usesOwnEtcd =
     etcdServers.length === 0 || etcdServers.some((url) => ['localhost', ...addresses].includes(hostIn(url)))
-  const hasEtcd = isMaster && (etcd !== undefined || (files.includes('pki/etcd/server.crt') && usesOwnEtcd))
+  const isService = listeners.some(({ unit }) => unit === 'etcd.service')
+  const hasEtcd =
+    isMaster && (etcd !== undefined || (files.includes('pki/etcd/server.crt') && usesOwnEtcd && !isService))
   const etcdText = etcd?.text ?? [...filesIn(first, 'etcdAside').values()][0]?.text ?? ''
   const dataFolder = hasEtcd
     ? (tryCall(() => dataFolderIn({ etcd: etcdText })) ?? dataFolderIn({}))
