@@ -313,6 +313,9 @@ cni0             UP             10.244.0.1/24`
     ['drop', 'tcp dport { 22, 80 } accept', true],
     ['drop', 'udp dport 6443 accept', true],
     ['drop', 'iifname "docker0" goto zone', true],
+    ['drop', 'ct status dnat accept', true],
+    ['drop', 'ct status snat,dnat accept', true],
+    ['accept', 'ip saddr != 127.0.0.0/8 ip daddr 127.0.0.0/8 ct status dnat  counter drop', false],
     ['accept', 'tcp dport 6443 counter packets 1 bytes 2 drop', true],
     ['accept', 'reject with icmpx admin-prohibited', true],
     ['drop', 'tcp dport { 22, 6443 } accept', false],
@@ -345,6 +348,33 @@ cni0             UP             10.244.0.1/24`
         opening: `nft insert rule ip a b ${one}`.split(' '),
       })),
     )
+  })
+
+  test.each([
+    ['22', 'udp dport 53 accept', 1],
+    ['6443', 'udp dport 53 accept', 0],
+    ['22', 'ip saddr 10.0.0.0/24 goto filter_IN_trusted', 0],
+  ])('of firewalld that admits port %s and has "%s" has %d blocks', (port, rule, count) => {
+    const reject = 'reject with icmpx admin-prohibited'
+    const chains = {
+      filter_INPUT: [
+        'type filter hook input priority filter + 10; policy accept;',
+        'ct state { established, related } accept',
+        'ct status dnat accept',
+        'iifname "lo" accept',
+        'jump filter_INPUT_ZONES',
+        reject,
+      ],
+      filter_INPUT_ZONES: [rule, 'iifname "eth0" goto filter_IN_public', 'goto filter_IN_public'],
+      filter_IN_public: ['jump filter_IN_public_allow', 'meta l4proto { icmp, ipv6-icmp } accept', reject],
+      filter_IN_public_allow: [`tcp dport ${port} ct state { new, untracked } accept`],
+      filter_IN_trusted: ['accept'],
+    }
+    const text = Object.entries(chains).map(
+      ([name, rules]) => `\tchain ${name} {\n\t\t${rules.join('\n\t\t')}\n\t}\n`,
+    )
+
+    expect(blocked('nftables', `table inet firewalld {\n${text.join('')}}`)).toHaveLength(count)
   })
 
   test.each([

@@ -108,8 +108,9 @@ function matches(rule: string, connection: Connection): boolean | undefined {
   return rest.trim() === '' ? true : undefined
 }
 
+/** In `ct status dnat`, which the kubelet and firewalld both use, that word is a condition. */
 const verdicts =
-  /^(.*?)\b(accept|drop|reject|return|jump|goto|masquerade|snat|dnat|redirect)\b(?![^"]*"[^"]*$) ?(\S*)/
+  /^(.*?)\b(?<!ct status (?:!= )?(?:[\w,]*|\{[^}]*))(accept|drop|reject|return|jump|goto|masquerade|snat|dnat|redirect)\b(?![^"]*"[^"]*$) ?(\S*)/
 
 /**
  * @param isStrict whether only a certain end counts. Otherwise it is the first rule that may stop or rewrite it.
