@@ -8,6 +8,7 @@ import { runProbes } from '../../src/base/exec/probes.ts'
 import { editFix } from '../../src/core/diagnosis/edits.ts'
 import { bytesField, numberField } from '../../src/kube/etcd/protobuf.ts'
 import { podEntries, tomlEntries, unitEntries, yamlEntries } from '../../src/operations/diagnosis/entries.ts'
+import { diskProbes, swapIn } from '../../src/operations/diagnosis/read-disks.ts'
 import { examineFiles } from '../../src/operations/diagnosis/read-files.ts'
 import { blocksIn } from '../../src/operations/diagnosis/read-firewall.ts'
 import { historyProbes, readStored } from '../../src/operations/diagnosis/read-history.ts'
@@ -285,18 +286,42 @@ describe('a firewall', () => {
       '\t}',
       '}',
     ].join('\n')
-  const blocked = (name: string, text: string) =>
-    blocksIn(new Map([[name, { ok: true, text }]]), [6443], 'eth0')
+  const blocked = (name: string, text: string) => blocksIn(new Map([[name, { ok: true, text }]]), [6443])
+
+  test.each([
+    ['eth1', 0],
+    ['wg0', 0],
+    ['docker0', 1],
+    ['cni0', 1],
+    ['eth2', 1],
+  ])('that admits only %s has %d blocks', (device, count) => {
+    const devices = `lo               UNKNOWN        127.0.0.1/8 ::1/128
+eth0             UP             203.0.113.5/24 metric 100 fe80::1/64
+eth1@if7         UP             10.0.0.1/24
+eth2             DOWN           10.1.0.1/24
+wg0              UNKNOWN        10.8.0.1/24
+docker0          UP             172.17.0.1/16
+cni0             UP             10.244.0.1/24`
+    const answers = { devices, nftables: nftables('drop', `iifname "${device}" accept`) }
+
+    expect(
+      blocksIn(new Map(Object.entries(answers).map(([name, text]) => [name, { ok: true, text }])), [6443]),
+    ).toHaveLength(count)
+  })
 
   test.each([
     ['drop', 'tcp dport { 22, 80 } accept', true],
     ['drop', 'udp dport 6443 accept', true],
     ['drop', 'iifname "docker0" goto zone', true],
+    ['drop', 'ct status dnat accept', true],
+    ['drop', 'ct status snat,dnat accept', true],
+    ['accept', 'ip saddr != 127.0.0.0/8 ip daddr 127.0.0.0/8 ct status dnat  counter drop', false],
     ['accept', 'tcp dport 6443 counter packets 1 bytes 2 drop', true],
     ['accept', 'reject with icmpx admin-prohibited', true],
     ['drop', 'tcp dport { 22, 6443 } accept', false],
     ['drop', 'jump zone', false],
     ['drop', 'ip saddr 10.0.0.0/8 accept', false],
+    ['drop', 'ip6 saddr fd00::/8 accept', false],
     ['drop', 'tcp dport @allowed accept', false],
     ['drop', 'tcp dport vmap { 22 : drop, 6443 : accept }', false],
     ['accept', 'ip saddr 10.0.0.9 tcp dport 6443 drop', false],
@@ -326,6 +351,44 @@ describe('a firewall', () => {
   })
 
   test.each([
+    ['22', 'udp dport 53 accept', 1],
+    ['6443', 'udp dport 53 accept', 0],
+    ['22', 'ip saddr 10.0.0.0/24 goto filter_IN_trusted', 0],
+  ])('of firewalld that admits port %s and has "%s" has %d blocks', (port, rule, count) => {
+    const reject = 'reject with icmpx admin-prohibited'
+    const chains = {
+      filter_INPUT: [
+        'type filter hook input priority filter + 10; policy accept;',
+        'ct state { established, related } accept',
+        'ct status dnat accept',
+        'iifname "lo" accept',
+        'jump filter_INPUT_ZONES',
+        reject,
+      ],
+      filter_INPUT_ZONES: [rule, 'iifname "eth0" goto filter_IN_public', 'goto filter_IN_public'],
+      filter_IN_public: ['jump filter_IN_public_allow', 'meta l4proto { icmp, ipv6-icmp } accept', reject],
+      filter_IN_public_allow: [`tcp dport ${port} ct state { new, untracked } accept`],
+      filter_IN_trusted: ['accept'],
+    }
+    const text = Object.entries(chains).map(
+      ([name, rules]) => `\tchain ${name} {\n\t\t${rules.join('\n\t\t')}\n\t}\n`,
+    )
+
+    expect(blocked('nftables', `table inet firewalld {\n${text.join('')}}`)).toHaveLength(count)
+  })
+
+  test.each([
+    ['filter', 'INPUT', 'iifname != "lo" drop', '-p tcp --dport 6443 -j ACCEPT'],
+    ['nat', 'POSTROUTING', 'masquerade', '-o lo -j ACCEPT'],
+  ])("in iptables' own table %s is opened with iptables", (table, chain, rule, opening) => {
+    const hook = `type ${table} hook ${chain.toLowerCase()} priority 0; policy accept;`
+
+    expect(
+      blocked('nftables', `table ip ${table} {\n\tchain ${chain} {\n\t\t${hook}\n\t\t${rule}\n\t}\n}`),
+    ).toMatchObject([{ opening: `iptables-nft -t ${table} -I ${chain} ${opening}`.split(' ') }])
+  })
+
+  test.each([
     ['-p tcp -m tcp --dport 22 -j ACCEPT', 1],
     ['-p tcp -m multiport --dports 22,6000:7000 -j ACCEPT', 0],
     ['! -i eth1 -j ACCEPT', 0],
@@ -334,4 +397,22 @@ describe('a firewall', () => {
       count,
     )
   })
+})
+
+test.each([
+  ['multi-user.target.wants', 'ExecStart=/sbin/swapoff -a', 0],
+  ['kubelet.service.requires', 'ExecStart=/bin/sh -c "swapoff --all"', 0],
+  ['multi-user.target.wants', 'ExecStop=/sbin/swapoff -a', 1],
+  ['multi-user.target.wants', 'ExecStartPre=-/sbin/swapoff /dev/zram0', 1],
+  ['.', 'ExecStart=/sbin/swapoff -a', 1],
+])('a service in %s with %s leaves %d swap entries', async (place, line, count) => {
+  const etc = scratch()
+  mkdirSync(join(etc, 'systemd/system', place), { recursive: true })
+  writeFileSync(join(etc, 'systemd/system', place, 'own.service'), `[Service]\n${line}\n`)
+  writeFileSync(join(etc, 'fstab'), '/swap.img none swap sw 0 0\n')
+  const probes = Object.entries(diskProbes)
+    .filter(([name]) => /^(fstab$|swapoff)/.test(name))
+    .map(([name, probe]) => [name, String(probe).replaceAll(/\/(etc|var)\//g, `${etc}/`)])
+
+  expect(swapIn(await runProbes(localHost(), Object.fromEntries(probes))).inFstab).toHaveLength(count)
 })

@@ -6,10 +6,11 @@ import {
   edit,
   type Fault,
   isRepairable,
+  keepCopy,
+  printLines,
   quoted,
   type Rule,
   restartKubelet,
-  shellWord,
   stopEtcd,
   sudo,
   withHoldfast,
@@ -42,11 +43,17 @@ export const isFull = ({
 }: Pick<Disk, 'freeBytes' | 'freeInodes'> & Partial<Disk>): boolean =>
   freeBytes < (mountPoint === '/run' ? 1e6 : minFreeBytes) || freeInodes === 0
 
+/** Databases and brokers call their journals NAME.log too, so outside /var/log the name must tell. */
+const logPaths = [
+  /^\/var\/log\/(syslog|messages|pods\/.*\.log|(.*\/)?[a-z][\w-]*\.log)[-.\d]*$/,
+  /^\/run\/containerd\/.*\/log\.json$/,
+  /[/_.-](debug|error|access|stdout|stderr)\.log[-.\d]*$/,
+]
+
 /** Databases keep data in /var/log too, and the law may require audit logs. */
 const isLog = (path: string): boolean =>
-  /(^\/var\/log\/(syslog|messages|pods\/.*\.log)|^\/run\/containerd\/.*\/log\.json|\/[a-z][\w-]*\.log)[-.\d]*$/.test(
-    path,
-  ) && !/audit|sql|maria|mongo|kafka|redo|raft|\/(wal|volumes)\//i.test(path)
+  logPaths.some((pattern) => pattern.test(path)) &&
+  !/audit|sql|maria|mongo|kafka|redo|raft|\/(wal|volumes)\//i.test(path)
 
 function fullDisk(host: ExaminedHost, disk: Disk): Fault {
   const { mountPoint, paths, freeBytes, freeInodes, largest } = disk
@@ -124,6 +131,9 @@ const unmountedDisk: Rule = (host) => {
   }
 }
 
+/** Without `nofail`, a disk that is absent sends the boot to emergency mode, which has no SSH. Without the rest, etcd would start empty. */
+const mountOptions = 'nofail,x-systemd.required-by=kubelet.service,x-systemd.before=kubelet.service'
+
 const manualMount: Rule = ({ name, etcd, isMachine }) => {
   if (!etcd?.manualMount || isMachine) return undefined
   const { mountPoint, source, type, isBind } = etcd.manualMount
@@ -136,8 +146,14 @@ const manualMount: Rule = ({ name, etcd, isMachine }) => {
     evidence: ['It is mounted now, but neither /etc/fstab nor a mount unit does that at boot.'],
     fix: {
       advice: 'Add it to /etc/fstab.',
-      commands: isBind ? [] : [`echo ${shellWord(`${entry} ${type} defaults 0 2`)} | sudo tee -a /etc/fstab`],
-      cost: costs.none,
+      commands: isBind
+        ? []
+        : [
+            keepCopy('/etc/fstab'),
+            // The last line may lack its end.
+            `${printLines(['', `${entry} ${type} ${mountOptions} 0 2`])} | sudo tee -a /etc/fstab`,
+          ],
+      cost: `${costs.none} If the disk is absent at a boot, the kubelet does not start.`,
     },
   }
 }
@@ -145,8 +161,13 @@ const manualMount: Rule = ({ name, etcd, isMachine }) => {
 const changedAddress: Rule = (host, facts) => {
   const { name, addresses, device, etcd } = host
   const old = etcd?.address ?? ''
-  if (!/^[\d.]+$/.test(old) || addresses.length === 0 || addresses.includes(old)) return undefined
+  if (!/^[1-9][\d.]+$/.test(old) || addresses.length === 0 || addresses.includes(old)) return undefined
   if (settingOf(host, 'etcd', '--advertise-client-urls')?.earlier) return undefined
+  const isBound = host.settings.some(
+    ({ key, value }) => /^--listen-\w+-urls$/.test(key) && value?.includes(`//${old}:`),
+  )
+  // Behind NAT, a host advertises an address that it does not have.
+  if (!isBound && !isTroubled(host)) return undefined
   const own = addresses.filter((one) => /^(?!127\.)[\d.]+$/.test(one))
   const giveBack = `If no other machine has ${old} now, give it back to this host, also in its network configuration or DHCP.`
   const subnetOf = (address: string): string => address.replace(/\d+$/, '')

@@ -21,6 +21,12 @@ interface Chain {
 
 type Table = Map<string, Chain>
 
+/** A rule from nft can make iptables reject its own table as incompatible, and kube-proxy and Docker need to read that. */
+const insertionInto = ([family = '', table = '']: readonly string[], chain: string): string[] =>
+  family === 'ip' && /^(filter|nat)$/.test(table) && /^(INPUT|OUTPUT|POSTROUTING)$/.test(chain)
+    ? ['iptables-nft', '-t', table, '-I', chain]
+    : ['nft', 'insert', 'rule', family, table, chain]
+
 function nftTables(lines: readonly string[]): Table[] {
   const tables: Table[] = []
   let [place, chain]: [string[], Chain | undefined] = [[], undefined]
@@ -31,7 +37,7 @@ function nftTables(lines: readonly string[]): Table[] {
     if (family) tables.push(new Map())
     if (family) place = [family, table]
     else if (name && /^(ip|inet)$/.test(place[0] ?? '')) {
-      chain = { insertion: ['nft', 'insert', 'rule', ...place, name], rules: [] }
+      chain = { insertion: insertionInto(place, name), rules: [] }
       tables.at(-1)?.set(name, chain)
     } else if (line === '\t}') chain = undefined
     else if (chain && hook) Object.assign(chain, { hook, drops: policy === 'drop' })
@@ -87,7 +93,7 @@ const conditions: [string, (values: string[], connection: Connection) => boolean
   ],
   ['meta l4proto|ip protocol', (values) => values.includes('tcp') || values.includes('6')],
   ['ct state', (values) => values.includes('new') || values.includes('0x8')],
-  ['ct status|udp [sd]port|icmp(?:v6)? type|ip6 \\w+', () => false],
+  ['ct status|udp [sd]port|icmp(?:v6)? type|ip6 (?![sd]addr)\\w+', () => false],
 ]
 
 /** Undefined if the rule has a condition that this does not know, such as a source address or a named set. */
@@ -102,8 +108,9 @@ function matches(rule: string, connection: Connection): boolean | undefined {
   return rest.trim() === '' ? true : undefined
 }
 
+/** In `ct status dnat`, which the kubelet and firewalld both use, that word is a condition. */
 const verdicts =
-  /^(.*?)\b(accept|drop|reject|return|jump|goto|masquerade|snat|dnat|redirect)\b(?![^"]*"[^"]*$) ?(\S*)/
+  /^(.*?)\b(?<!ct status (?:!= )?(?:[\w,]*|\{[^}]*))(accept|drop|reject|return|jump|goto|masquerade|snat|dnat|redirect)\b(?![^"]*"[^"]*$) ?(\S*)/
 
 /**
  * @param isStrict whether only a certain end counts. Otherwise it is the first rule that may stop or rewrite it.
@@ -153,7 +160,7 @@ function blockOf(table: Table, name: string, chain: Chain, connection: Connectio
     walk(table, name, connection, isStrict) ?? (chain.drops ? 'policy drop' : 'open')
   const certain = endOf(true)
   const rule = certain === 'open' && isLocal ? endOf(false) : certain
-  const place = chain.insertion.filter((word) => !/^(insert|rule|-I)$/.test(word)).join(' ')
+  const place = chain.insertion.filter((word) => !/^(insert|rule|-I|-t)$/.test(word)).join(' ')
   return rule === 'open'
     ? []
     : [
@@ -167,14 +174,33 @@ function blockOf(table: Table, name: string, chain: Chain, connection: Connectio
       ]
 }
 
-/** @param device the one through which other machines connect */
-export function blocksIn(answers: Answers, ports: readonly number[], device = 'eth0'): Block[] {
-  const devices: Record<string, string[]> = { input: [device, 'lo'], output: ['lo'], postrouting: ['lo'] }
+const ofContainers =
+  /^(docker|br-[\da-f]{12}|virbr|veth|cni|flannel|cali|tunl|vxlan\.|cilium|lxc|weave|kube-)/
+
+/** The interfaces through which other machines can connect. */
+function entrancesIn(answers: Answers): string[] {
+  const found = linesOf(answers, 'devices').flatMap((line) => {
+    const [, name = 'lo', state] = /^([^\s@]+)\S* +(\S+) +(?!fe80)\S/.exec(line) ?? []
+    return name === 'lo' || state === 'DOWN' || ofContainers.test(name) ? [] : name
+  })
+  return found.length > 0 ? found : ['eth0']
+}
+
+/** A chain stops other machines only if it does so on every interface: a public one is often closed on purpose. */
+export function blocksIn(answers: Answers, ports: readonly number[]): Block[] {
+  const sides: Record<string, string[][]> = {
+    input: [entrancesIn(answers), ['lo']],
+    output: [['lo']],
+    postrouting: [['lo']],
+  }
   return [...nftTables(linesOf(answers, 'nftables')), legacyTable(linesOf(answers, 'iptables'))].flatMap(
     (table) =>
       [...table].flatMap(([name, chain]) =>
-        (devices[chain.hook ?? ''] ?? []).flatMap((one) =>
-          ports.flatMap((port) => blockOf(table, name, chain, { port, device: one })),
+        (sides[chain.hook ?? ''] ?? []).flatMap((devices) =>
+          ports.flatMap((port) => {
+            const found = devices.flatMap((device) => blockOf(table, name, chain, { port, device }))
+            return found.length === devices.length ? found.slice(0, 1) : []
+          }),
         ),
       ),
   )

@@ -1,4 +1,8 @@
-import { describe, expect, test } from 'vitest'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { bootFindings, diagnose } from '../../../src/core/diagnosis/diagnose.ts'
 import { crashing, down, file, healthy, named, pod, recorded, recordings, setting } from './hosts.ts'
 
@@ -8,6 +12,12 @@ function causeOf(change: (host, facts) => unknown, masters = 1) {
   change(facts.hosts[0], facts)
   const [first] = diagnose(facts).causes
   return { ...first, script: first.fix.commands.join('\n') }
+}
+
+function scratch(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'hf-fixes-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  return folder
 }
 
 const history = (fields = {}) => ({
@@ -433,4 +443,142 @@ test.each([
   })
 
   expect(found).toMatchObject({ id, script: expect.stringMatching(pattern) })
+})
+
+test('a disk that is added to fstab holds up the kubelet, and not the boot', () => {
+  const [facts, fstab] = [healthy(), join(scratch(), 'fstab')]
+  const root = 'LABEL=root / ext4 defaults 0 1'
+  writeFileSync(fstab, root)
+  facts.hosts[0].etcd.manualMount = { mountPoint: '/my etcd', type: 'xfs', source: 'UUID=1', isBind: false }
+
+  const script = diagnose(facts).nextBoot[0].fix.commands.join('\n')
+  execFileSync('sh', ['-ec', script.replaceAll('sudo ', '').replaceAll('/etc/fstab', fstab)])
+
+  expect(readFileSync(fstab, 'utf8').split('\n')).toEqual([
+    root,
+    'UUID=1 /my\\040etcd xfs nofail,x-systemd.required-by=kubelet.service,x-systemd.before=kubelet.service 0 2',
+    '',
+  ])
+  expect(readFileSync(`${fstab}.before-fix`, 'utf8')).toBe(root)
+})
+
+test.each([
+  ['/var/log/syslog.1', true],
+  ['/var/log/haproxy.log', true],
+  ['/var/log/pods/shop_web-1_0f/web/0.log', true],
+  ['/run/containerd/io.containerd.runtime.v2.task/k8s.io/0f/log.json', true],
+  ['/var/lib/etcd/debug.log', true],
+  ['/srv/www/shop-access.log.1', true],
+  ['/var/log/kubernetes/audit.log', false],
+  ['/opt/local-path-provisioner/pvc-1_shop_broker/kahadb/db-12.log', false],
+  ['/data/bookkeeper/ledgers/current/a1.log', false],
+  ['/srv/shop/orders.log', false],
+])('the fix for a full disk empties %s: %s', (path, isEmptied) => {
+  const { script } = causeOf((host) =>
+    Object.assign(host.disks[0], { freeBytes: 0, largest: [{ path, sizeBytes: 1e9 }] }),
+  )
+
+  expect(script.includes('truncate')).toBe(isEmptied)
+})
+
+test.each([
+  ['true', false],
+  ['false', true],
+])('with discard_unpacked_layers = %s, damaged layers are removed: %s', (value, isRemoved) => {
+  const { id, script } = causeOf((host) => {
+    const key = 'plugins.io.containerd.grpc.v1.cri.containerd.discard_unpacked_layers'
+    host.settings.push({ consumer: 'runtime', file: host.runtime.configFile, key, value, line: 9 })
+    host.history = history({ served: [pod(host, 'apiserver')] })
+    down(host, 'apiserver', { crash: 'exec /usr/local/bin/kube-apiserver: exec format error' })
+  })
+
+  expect([id, script.includes(' remove')]).toEqual(['runtime-data', isRemoved])
+})
+
+test.each([
+  ['run', 0, []],
+  ['have ended', 1, ['daemon-reload', 'restart containerd', 'restart kubelet']],
+])('containerd starts without its database only if no container is left: they %s', (_, status, started) => {
+  const { id, fix } = causeOf((host) => {
+    file(host, '/meta.db').error = 'invalid database'
+    host.runtime.state = 'crashing'
+  })
+  const folder = scratch()
+  const programs = { sudo: 'exec "$@"', mv: '', pgrep: `exit ${status}`, systemctl: 'echo "$@"' }
+  for (const [name, text] of Object.entries(programs))
+    writeFileSync(join(folder, name), `#!/bin/sh\n${text}`, { mode: 0o755 })
+  symlinkSync('/bin/sh', join(folder, 'sh'))
+
+  const { stdout } = spawnSync('/bin/sh', ['-c', fix.commands.at(-1)], { env: { PATH: folder } })
+
+  expect([id, String(stdout).split('\n').filter(Boolean)]).toEqual(['runtime-data', started])
+})
+
+test.each([
+  ['ufw', 'site', ['nft']],
+  ['ufw', undefined, ['ufw']],
+  ['firewalld', 'site', ['firewall-cmd', 'firewall-cmd', 'nft']],
+  ['firewalld', 'firewalld', ['firewall-cmd', 'firewall-cmd']],
+])('while %s runs, a port that is blocked in the table %s is opened with %j', (name, table, programs) => {
+  const { id, fix } = causeOf((host) => {
+    host.otherUnits = [{ name, state: 'running', startsAtBoot: true }]
+    const opening = ['nft', 'insert', 'rule', 'inet', table, 'input']
+    if (table) host.blocks.push({ port: 6443, isLocal: false, isCertain: true, rule: 'drop', opening })
+    else host.endpoint.error = 'i/o timeout'
+  })
+
+  expect([id, fix.commands.map((one) => one.split(' ')[1])]).toEqual(['endpoint-blocked', programs])
+})
+
+test('a renewal does not end an external etcd on the same host', () => {
+  const { script } = causeOf((host) => {
+    host.certificates.find(({ name }) => name === 'apiserver').validTo = '2020-01-01T00:00:00.000Z'
+    host.etcd = undefined
+    down(host, 'apiserver')
+  })
+
+  expect(script).toMatch(
+    /certs renew all\nsudo pkill .* -x 'kube-apiserver\|kube-controller\|kube-scheduler'/,
+  )
+})
+
+describe('the fix for the cgroup driver', () => {
+  const table = (name: string): string =>
+    `  [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.${name}.options]`
+
+  /** Runs it where `containerd config dump` prints these lines. */
+  function applied(dump: string[]) {
+    const folder = scratch()
+    const configFile = join(folder, 'config.toml')
+    writeFileSync(configFile, '', { mode: 0o600 })
+    writeFileSync(join(folder, 'dump'), dump.map((line) => `${line}\n`).join(''))
+    const { script } = causeOf((host) => {
+      host.cgroupVersion = 2
+      host.kubelet.cgroupDriver = 'systemd'
+      Object.assign(host.runtime, { configFile, cgroupDriver: 'cgroupfs', tellsDriver: false })
+      down(host, 'etcd')
+    })
+    const sudo =
+      'sudo() { case $1 in containerd) cat dump;; install|test|grep|mv) "$@";; *) echo "$@";; esac; }'
+    const { stdout } = spawnSync('sh', ['-c', `${sudo}\n${script}`], { cwd: folder })
+    return {
+      lines: readFileSync(configFile, 'utf8').trimEnd().split('\n'),
+      mode: statSync(configFile).mode & 0o777,
+      endsPods: stdout.includes('tasks kill'),
+    }
+  }
+
+  test.each([[['    SystemdCgroup = false']], [[]]])('covers all runtimes, if runc has %j', (own) => {
+    const other = (name: string, value: boolean) => [table(name), `    SystemdCgroup = ${value}`]
+
+    expect(applied([...other('nvidia', false), table('runc'), ...own, ...other('youki', true)])).toEqual({
+      lines: [...other('nvidia', true), table('runc'), 'SystemdCgroup = true', ...other('youki', true)],
+      mode: 0o600,
+      endsPods: true,
+    })
+  })
+
+  test('ends no pod if it cannot rewrite the file', () => {
+    expect(applied([]).endsPods).toBe(false)
+  })
 })
