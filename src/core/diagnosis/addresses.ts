@@ -14,7 +14,7 @@ import {
   sudo,
 } from './finding.ts'
 import { componentsOf, isBroken, ownErrorOf, podOf } from './links.ts'
-import { type Link, placeOf, type Setting, settingOf } from './settings.ts'
+import { isComponent, type Link, placeOf, type Setting, settingOf } from './settings.ts'
 
 /** A link must be able to listen where its settings say, and its clients must look for it there. */
 
@@ -89,6 +89,19 @@ function evictionOf({ program, pid, port, unit, ownsUnit }: Listener): Fix {
   }
 }
 
+/** A pod outlives a change of its manifest if the kubelet restarts while the API is down. */
+function ofFormerPod(host: ExaminedHost, link: Link, { program, unit }: Listener): Fix | undefined {
+  const pod = isComponent(link) ? podOf(host, link) : undefined
+  if (!pod || unit || program !== link.slice(0, 15)) return undefined
+  // These also give a second pod, and have their own fixes.
+  if (pod.duplicates.length > 0 || (host.kubelet.nodeName ?? host.name) !== host.name) return undefined
+  return {
+    advice: `Stop the ${link} that an earlier version of ${pod.file} started.`,
+    commands: restarts(host, [link]),
+    cost: restartCost(host, [link]),
+  }
+}
+
 /** If one of these has the port, the setting is at fault. */
 const isEssential = ({ program, unit }: Listener): boolean =>
   /^(sshd|systemd.*|kube.*|containerd|crio|dockerd|etcd)$/.test(program) && unit !== 'etcd.service'
@@ -101,7 +114,9 @@ const portsInUse: Rule = (host) =>
     const taking = host.settings.filter(
       ({ value, earlier }) => earlier && new RegExp(`(^|:)${port}($|,)`).test(value ?? ''),
     )
-    const fix = revertFix(host, taking) ?? (holder && !isEssential(holder) && evictionOf(holder))
+    const fix =
+      revertFix(host, taking) ??
+      (holder && (isEssential(holder) ? ofFormerPod(host, link, holder) : evictionOf(holder)))
     if (!port || !holder || !fix) return []
     const who = nameOf(host, link)
     return [

@@ -14,6 +14,7 @@ import {
   sedText,
   sudo,
 } from './finding.ts'
+import { podOf } from './links.ts'
 import { fileAt, isComponent, type Link, leafOf, type Setting } from './settings.ts'
 import { containerdSocket } from './usual.ts'
 
@@ -57,15 +58,20 @@ function scriptFor({ setting, to }: Change): string | undefined {
   return scripts[syntax] && `${line}${scripts[syntax]}`
 }
 
-/** Makes these links read their files again. The kubelet notices a new manifest, but not a new file that it names. */
+/**
+ * Makes these links read their files again. The kubelet notices a new manifest, but not a new file that it names. Until
+ * it has reached the API, it does not stop the pod of the former manifest, which keeps the port.
+ */
 export function restarts(host: ExaminedHost, consumers: readonly Link[], isManifest = false): string[] {
   const pods = [...new Set(consumers.filter(isComponent))]
+  const former = isManifest ? pods.filter((one) => podOf(host, one)?.isRunning) : []
   const hasUnit = consumers.includes('runtime') || consumers.includes('kubelet')
   return [
     ...(hasUnit ? [reloadUnits] : []),
     ...(consumers.includes('runtime') ? [sudo('systemctl', 'restart', host.runtime.name)] : []),
     ...(pods.length > 0 && !isManifest ? [restartPods(...pods)] : []),
     ...(hasUnit || pods.length > 0 ? [restartKubelet] : []),
+    ...(former.length > 0 ? [restartPods(...former)] : []),
   ]
 }
 

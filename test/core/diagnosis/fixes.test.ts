@@ -206,6 +206,29 @@ describe('a port that is taken', () => {
   })
 })
 
+describe('the pod of a former manifest', () => {
+  const kill = 'sudo pkill --ns=1 --nslist=net -x etcd || true'
+
+  test('is stopped if it keeps the port', () => {
+    const { id, script } = causeOf((host) => {
+      down(host, 'apiserver')
+      pod(host, 'etcd').crash = 'discovery failed: listen tcp 10.0.0.1:2380: bind: address already in use'
+    })
+
+    expect([id, script]).toEqual(['port-in-use', `${kill}\nsudo systemctl restart kubelet`])
+  })
+
+  test('is stopped by a fix that edits the manifest, once the kubelet has forgotten it', () => {
+    const { script } = causeOf((host) => {
+      down(host, 'apiserver')
+      pod(host, 'etcd').unready = 'unhealthy'
+      setting(host, 'etcd', '--widget-count', { value: '9', ...was('1', true) })
+    })
+
+    expect(script.split('\n').slice(-2)).toEqual(['sudo systemctl restart kubelet', kill])
+  })
+})
+
 describe('a changed setting', () => {
   const failsWith = (crash: string, change: (host) => unknown) =>
     causeOf((host) => {
