@@ -416,3 +416,15 @@ test.each([
 
   expect(swapIn(await runProbes(localHost(), Object.fromEntries(probes))).inFstab).toHaveLength(count)
 })
+
+test.each([
+  ['    - name: A\n      value: b\n    - name: C', [6, 7]],
+  ['    - value: b\n      name: A\n\n    # Next\n    image: etcd', [6, 7]],
+  ['    - name: A\n      value: b\n      other: c', [7, 7]],
+])('a variable is removed with its name, which would otherwise set it to nothing: %j', (items, lines) => {
+  const entries = podEntries(
+    `spec:\n  containers:\n  - name: etcd\n    command: [etcd]\n    env:\n${items}\n`,
+  )
+
+  expect(entries.find(({ key }) => key === 'env.A.value')?.lines).toEqual(lines)
+})

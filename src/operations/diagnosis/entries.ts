@@ -24,24 +24,37 @@ export const yamlEntries: Parser = (text) => {
   const [document] = parseAllDocuments(text, { ...kubernetesYaml, uniqueKeys: false, lineCounter })
   const [found, texts]: [Entry[], string[]] = [[], text.split('\n')]
   const lineAt = (offset = 0): number => lineCounter.linePos(offset).line
-  function walk(node: unknown, path: string[], isFlow: boolean, start?: Node): void {
+  const linesOf = (first: Node, last: Node): [number, number] => [
+    lineAt(first.range?.[0]),
+    lineAt((last.range?.[1] ?? 1) - 1),
+  ]
+  /** @param pair the item that it is in, if that has only a name besides it, and so cannot stay without it */
+  function walk(node: unknown, path: string[], isFlow: boolean, start?: Node, pair?: Node): void {
     if (isMap(node))
       for (const { key, value } of node.items)
-        walk(value, [...path, String(key)], isFlow || !!node.flow, key as Node)
+        walk(
+          value,
+          [...path, String(key)],
+          isFlow || !!node.flow,
+          key as Node,
+          pair === node ? pair : undefined,
+        )
     else if (isSeq(node))
       for (const [at, item] of node.items.entries()) {
         const name = isMap(item) ? item.get('name') : undefined
-        walk(item, [...path, typeof name === 'string' ? name : String(at)], isFlow || !!node.flow)
+        const isPair = isMap(item) && typeof name === 'string' && item.items.length === 2 && !item.flow
+        const key = typeof name === 'string' ? name : String(at)
+        walk(item, [...path, key], isFlow || !!node.flow, undefined, isPair ? item : undefined)
       }
     else if (isScalar(node) && node.value !== null && found.length < maxEntries) {
-      const [line, last] = [lineAt((start ?? node).range?.[0]), lineAt((node.range?.[1] ?? 1) - 1)]
+      const [line, last] = linesOf(start ?? node, node)
       const startsItem = start !== undefined && /^\s*- /.test(texts[line - 1] ?? '')
       found.push({
         key: path.join('.'),
         value: String(node.value),
         line,
         syntax: isFlow || last > line ? undefined : start ? 'yaml' : 'entry',
-        lines: startsItem ? undefined : [line, last],
+        lines: pair ? linesOf(pair, pair) : startsItem ? undefined : [line, last],
       })
     }
   }
