@@ -184,9 +184,15 @@ const refusalOf = (host: ExaminedHost, link: Link): string | undefined =>
         ?.match(/etcdserver: [\w :]+/)?.[0]
     : undefined
 
+/** A kubelet looks for its bootstrap kubeconfig only after it has logged why it cannot use its own. */
+const beforeBootstrap = ({ kubelet }: ExaminedHost, link: Link): string | undefined =>
+  link === 'kubelet' && kubelet.crash.includes('unable to load bootstrap kubeconfig')
+    ? kubelet.errors.findLast((one) => /existing bootstrap client/.test(one))?.replace(/.*\bdue to /, '')
+    : undefined
+
 /** For a link that fails although all that it depends on works. */
 export function ownFault(host: ExaminedHost, link: Link): Fault | undefined {
-  const error = refusalOf(host, link) ?? ownErrorOf(host, link)
+  const error = refusalOf(host, link) ?? beforeBootstrap(host, link) ?? ownErrorOf(host, link)
   const own = causeOf(host, link, isAboutOthers(error) ? '' : error)
   if (own) return faultOf(host, link, error, 'now', own)
   // A link that answers its own health check may still refuse its client.

@@ -206,6 +206,19 @@ describe('a port that is taken', () => {
   })
 })
 
+test('a kubelet that falls back to its bootstrap kubeconfig is traced by the error before that', () => {
+  const crash =
+    'unable to load bootstrap kubeconfig: stat /etc/kubernetes/bootstrap-kubelet.conf: no such file'
+  const first = 'unable to read existing bootstrap client config due to open /a: too many open files'
+
+  const { problem } = causeOf((host) => {
+    setting(host, 'kubelet', 'LimitNOFILE', { value: '8', syntax: 'unit' })
+    crashing(host, { crash, errors: [first, crash] })
+  })
+
+  expect(problem).toContain('LimitNOFILE')
+})
+
 describe('the pod of a former manifest', () => {
   const kill = 'sudo pkill --ns=1 --nslist=net -x etcd || true'
 
