@@ -34,7 +34,7 @@ export interface Finding extends Omit<Fault, 'when' | 'path' | 'outlastsBoot'> {
 
 export interface Diagnosis {
   isApiUp: boolean
-  /** The first broken link comes first. One that nothing explains has the ID `unknown`. */
+  /** In the order in which to fix them. One that nothing explains has the ID `unknown`. */
   causes: Finding[]
   /** What is broken only because of those. */
   consequences: string[]
@@ -212,6 +212,26 @@ function isExplained(host: ExaminedHost, link: Link, facts: Facts, causes: reado
   return masters.length > 0 && masters.every((one) => isBroken(one, 'kube-apiserver'))
 }
 
+const waitsForApi = ({ fix }: Finding): boolean =>
+  fix.commands.some((command) => /^holdfast (recover|certs renew)( |$)/.test(command))
+
+/** The order of the chain, except that a fix that waits for the API follows the commands that the API needs too. */
+function inFixOrder(causes: readonly Finding[], hosts: readonly ExaminedHost[]): Finding[] {
+  // A worker or a controller cannot take the API down.
+  const rank = ({ host, link }: Finding): number =>
+    (hosts.find(({ name }) => name === host)?.role === 'worker' ? 2 * links.length : 0) +
+    (/controller|scheduler/.test(link) ? links.length : 0) +
+    links.indexOf(link)
+  const sorted = causes.toSorted((one, other) => rank(one) - rank(other))
+  const isNeeded = (one: Finding): boolean =>
+    one.id !== 'unknown' &&
+    one.fix.commands.length > 0 &&
+    !waitsForApi(one) &&
+    rank(one) <= links.indexOf('kube-apiserver')
+  const before = sorted.slice(0, sorted.findLastIndex(isNeeded) + 1)
+  return [...new Set([...before.filter((one) => !waitsForApi(one)), ...sorted])]
+}
+
 export function diagnose(facts: Facts): Diagnosis {
   const hosts = facts.hosts.toSorted(
     (one, other) => Number(one.role === 'worker') - Number(other.role === 'worker'),
@@ -236,16 +256,10 @@ export function diagnose(facts: Facts): Diagnosis {
       ? findingOf(host, guarded(host, facts, fault, own))
       : []
   })
-  const causes = [...known, ...traced]
-  // A worker or a controller cannot take the API down.
-  const rank = ({ host, link }: Finding): number =>
-    (hosts.find(({ name }) => name === host)?.role === 'worker' ? 2 * links.length : 0) +
-    (/controller|scheduler/.test(link) ? links.length : 0) +
-    links.indexOf(link)
   const sentence = ({ subject, evidence }: LinkState): string => `${subject} ${evidence}`
   return {
     isApiUp: isApiUp(facts),
-    causes: causes.toSorted((one, other) => rank(one) - rank(other)),
+    causes: inFixOrder([...known, ...traced], hosts),
     consequences: explained.map(sentence),
     nextBoot,
     etcdData: hosts.flatMap((host) => {

@@ -25,12 +25,6 @@ export const headlineOf = (diagnosis: Diagnosis): string => {
 
 const isOwnCommand = (command: string): boolean => command.startsWith('holdfast ')
 
-const waitsForApiservers = (command: string): boolean =>
-  /^holdfast (recover|certs renew) /.test(`${command} `)
-
-const needsManualApiserverFix = ({ id, link, fix }: Finding): boolean =>
-  link === 'kube-apiserver' && id !== 'unknown' && fix.commands.length > 0 && !fix.commands.some(isOwnCommand)
-
 /**
  * @param same the same finding on each host
  * @param shown all causes, in the order in which they are shown
@@ -38,21 +32,16 @@ const needsManualApiserverFix = ({ id, link, fix }: Finding): boolean =>
 function detailsOf(same: readonly Finding[], shown: readonly Finding[] = same): string[] {
   const [first] = same as [Finding]
   const { evidence, fix: own } = first
-  const [earlier, later] = [
-    shown.slice(0, shown.indexOf(first)),
-    shown.slice(shown.indexOf(first) + same.length),
-  ]
+  const earlier = shown.slice(0, shown.indexOf(first))
   // Holdfast's own commands cover all hosts.
   const isRepeated =
     own.commands.some(isOwnCommand) && earlier.some((one) => one.fix.commands.join() === own.commands.join())
   const fix = isRepeated ? { advice: 'The commands above fix this too.', commands: [], cost: '' } : own
   const hosts = [...new Set(same.map(({ host }) => host))]
   const where = fix.commands.every(isOwnCommand) ? 'Run' : `On ${andList(hosts)}, run`
-  const waitsForLater = fix.commands.some(waitsForApiservers) && later.some(needsManualApiserverFix)
   return [
     ...evidence,
     ...(hosts.length > 1 ? [`The same goes for ${andList(hosts.slice(1))}.`] : []),
-    ...(waitsForLater ? ['First fix kube-apiserver as shown below, because this fix waits for it.'] : []),
     `Fix: ${fix.advice}${fix.commands.length > 0 ? ` ${where}:` : ''}`,
     ...fix.commands.map((command) => `  ${command}`),
     ...(fix.cost ? [`Cost: ${fix.cost}`] : []),

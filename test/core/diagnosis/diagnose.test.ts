@@ -493,12 +493,18 @@ describe('the printed diagnosis', () => {
   test('puts a manual apiserver fix before a command that waits for the API', () => {
     const { facts } = recorded('a-bad-apiserver-flag.json')
     const [host] = facts.hosts
-    expect(printed(facts)).not.toContain('First fix')
 
     Object.assign(pod(host, 'etcd'), { isRunning: false, unready: undefined })
     pod(host, 'etcd').crash = 'failed to open database: invalid database'
 
-    expect(printed(facts)).toMatch(/First fix kube-apiserver.*holdfast recover.*Also, kube-apiserver/s)
+    expect(printed(facts)).toMatch(/because kube-apiserver.*sudo sed.*Also, etcd's data.*holdfast recover/s)
+  })
+
+  test('starts the runtime before a renewal that waits for the API', () => {
+    const { facts } = recorded('expired-certificates.json')
+    Object.assign(facts.hosts[0].runtime, { state: 'stopped', isMasked: true })
+
+    expect(printed(facts)).toMatch(/systemctl unmask containerd.*holdfast certs renew/s)
   })
 
   test('names a host once, although a recovery has stopped two of its components', () => {
