@@ -92,7 +92,7 @@ const isConnected = ({ result }: CniResult): boolean => isUp(result?.interfaces?
  * port from the pod that replaces it, because the oldest rule wins.
  */
 export function hostPortsKeeper(teardownMs: number): () => Promise<void> {
-  const known = new Map<string, { attachment: CniResult; rules: number }>()
+  const known = new Map<string, { attachment: CniResult; rules: number; last: number }>()
   const list = (): Promise<string> => listRules('table ip cni_hostport')
   // A pod's rules have its sandbox ID as their comment. All pods depend on the jumps.
   const count = (table: string, id: string): number =>
@@ -122,7 +122,10 @@ export function hostPortsKeeper(teardownMs: number): () => Promise<void> {
         logRestored([`the host ports of sandbox ${id}`])
         table = await list()
       }
-      known.set(id, { attachment, rules: count(table, id) })
+      const [before, last] = [known.get(id), count(table, id)]
+      // Another flush may have followed the plugin, so a lower count holds only if it repeats.
+      const rules = before && last < before.rules && last !== before.last ? before.rules : last
+      known.set(id, { attachment, rules, last })
     }
   }
 }
