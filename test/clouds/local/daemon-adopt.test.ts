@@ -259,6 +259,8 @@ describe('killed at any point', () => {
       await new Promise((resolve) => setTimeout(resolve, 50))
     })()
     await Promise.race([creating, actions.hung])
+    // On a slow computer it has not got that far, and would start machines after its death.
+    actions.hang()
     await bench.kill()
 
     await bench.start()

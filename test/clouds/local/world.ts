@@ -44,7 +44,7 @@ export interface World {
   actions(killed?: {
     atCall: number
     when: 'before' | 'after'
-  }): LocalActions & { calls(): number; hung: Promise<void> }
+  }): LocalActions & { calls(): number; hung: Promise<void>; hang(): void }
 }
 
 interface ImaginedMachine {
@@ -277,7 +277,10 @@ export function imagineWorld(): World {
         return [name, limitedAction]
       }),
     ) as unknown as LocalActions
-    return { ...wrapped, calls: () => calls, hung }
+    const hang = () => {
+      killed = { atCall: calls, when: 'after' }
+    }
+    return { ...wrapped, calls: () => calls, hung, hang }
   }
   return world
 }
