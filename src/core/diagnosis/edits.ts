@@ -122,7 +122,9 @@ export const isDataPath = ({ consumer, key }: Setting): boolean =>
 /** Leftovers of earlier restores lie around for years, so they count only while etcd's own data is in doubt. */
 export function otherDataFolders({ etcd, pods, history }: ExaminedHost): History['dataFolders'] {
   const hasManifest = pods.some(({ component, manifestError }) => component === 'etcd' && !manifestError)
-  const hasData = etcd?.hasDatabase && etcd.hasLog && !etcd.emptySign && hasManifest
+  // An admin.conf that has been revoked makes a full cluster look empty.
+  const isEmpty = etcd?.emptySign && !history?.cluster
+  const hasData = etcd?.hasDatabase && etcd.hasLog && !isEmpty && hasManifest
   return hasData ? [] : (history?.dataFolders ?? [])
 }
 

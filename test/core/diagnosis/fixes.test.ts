@@ -159,6 +159,23 @@ describe("etcd's data", () => {
     expect(script).toBe('')
   })
 
+  test.each([
+    ['has the cluster', { names: [] }, false],
+    ['is empty', undefined, true],
+  ])(
+    'gives way to a copy only if it is empty, not if admin.conf is merely forbidden: it %s',
+    (_, cluster, isReplaced) => {
+      const path = '/etc/kubernetes/tmp/kubeadm-backup-etcd-2026-01-01-00-00-00/etcd'
+
+      const { id, script } = causeOf((host) => {
+        host.etcd.emptySign = 'Forbidden'
+        host.history = history({ cluster, dataFolders: [{ path, ageSeconds: 9e6 }] })
+      })
+
+      expect([id, script.includes(path)]).toEqual(['cluster-empty', isReplaced])
+    },
+  )
+
   test('of a lone member is salvaged', () => {
     expect(causeOf((host) => down(host, 'etcd', damage)).fix.commands.at(-1)).toBe('holdfast recover --yes')
   })
