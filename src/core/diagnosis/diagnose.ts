@@ -105,9 +105,7 @@ function fixOnMachine({ name }: ExaminedHost, facts: Facts, fix: Fix): Fix {
 
 /** Any fix may start etcd, which would bootstrap an empty cluster if its data is not there yet. */
 function heldBack(fault: Fault, all: readonly Fault[]): Fault {
-  const lack = all.find(
-    ({ id, fix }) => id === 'etcd-data-missing' || (id === 'disk-unmounted' && fix.commands.length === 0),
-  )
+  const lack = all.find(({ id }) => id === 'etcd-data-missing' || id === 'disk-unmounted')
   if (!lack || lack === fault) return fault
   return {
     ...fault,

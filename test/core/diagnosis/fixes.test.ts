@@ -127,6 +127,19 @@ describe("etcd's data", () => {
     ])
   })
 
+  test('is not bootstrapped by the next fix if its disk fails to mount', () => {
+    const facts = healthy()
+    const [host] = facts.hosts
+    Object.assign(host.etcd, { unmounted: '/var/lib/etcd', isMountDeclared: true, hasLog: false })
+    down(host, 'etcd')
+    crashing(host, { state: 'stopped' })
+
+    expect(diagnose(facts).causes.map(({ fix }) => fix.commands)).toEqual([
+      ['sudo systemctl start /var/lib/etcd && sudo systemctl restart kubelet'],
+      [],
+    ])
+  })
+
   test('is dropped from a member only if the others have it, and quorum', () => {
     expect(causeOf((host) => down(host, 'etcd', damage), 3).fix).toMatchObject({
       advice: expect.stringContaining('member remove'),
