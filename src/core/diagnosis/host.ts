@@ -5,6 +5,7 @@ import {
   costs,
   edit,
   type Fault,
+  into,
   isRepairable,
   keepCopy,
   printLines,
@@ -131,9 +132,12 @@ const unmountedDisk: Rule = (host) => {
   }
 }
 
-/** Without `nofail`, a disk that is absent sends the boot to emergency mode, which has no SSH. Without the rest, etcd would start empty. */
-const mountOptions = 'nofail,x-systemd.required-by=kubelet.service,x-systemd.before=kubelet.service'
+const diskDropIn = '/etc/systemd/system/kubelet.service.d/etcd-disk.conf'
 
+/**
+ * Without `nofail`, a disk that is absent sends the boot to emergency mode, which has no SSH. Without the drop-in, etcd
+ * would start empty. RHEL 8 ignores the mount option `x-systemd.required-by`.
+ */
 const manualMount: Rule = ({ name, etcd, isMachine }) => {
   if (!etcd?.manualMount || isMachine) return undefined
   const { mountPoint, source, type, isBind } = etcd.manualMount
@@ -145,13 +149,14 @@ const manualMount: Rule = ({ name, etcd, isMachine }) => {
     problem: `etcd on ${name} has no data: nothing mounts ${mountPoint}`,
     evidence: ['It is mounted now, but neither /etc/fstab nor a mount unit does that at boot.'],
     fix: {
-      advice: 'Add it to /etc/fstab.',
+      advice: 'Add it to /etc/fstab, and make the kubelet require it.',
       commands: isBind
         ? []
         : [
+            into(diskDropIn, printLines(['[Unit]', `RequiresMountsFor="${mountPoint}"`]), '644'),
             keepCopy('/etc/fstab'),
             // The last line may lack its end.
-            `${printLines(['', `${entry} ${type} ${mountOptions} 0 2`])} | sudo tee -a /etc/fstab`,
+            `${printLines(['', `${entry} ${type} nofail 0 2`])} | sudo tee -a /etc/fstab`,
           ],
       cost: `${costs.none} If the disk is absent at a boot, the kubelet does not start.`,
     },

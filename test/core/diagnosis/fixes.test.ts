@@ -512,20 +512,20 @@ test.each([
 })
 
 test('a disk that is added to fstab holds up the kubelet, and not the boot', () => {
-  const [facts, fstab] = [healthy(), join(scratch(), 'fstab')]
+  const [facts, etc] = [healthy(), scratch()]
+  const fstab = join(etc, 'fstab')
   const root = 'LABEL=root / ext4 defaults 0 1'
   writeFileSync(fstab, root)
   facts.hosts[0].etcd.manualMount = { mountPoint: '/my etcd', type: 'xfs', source: 'UUID=1', isBind: false }
 
   const script = diagnose(facts).nextBoot[0].fix.commands.join('\n')
-  execFileSync('sh', ['-ec', script.replaceAll('sudo ', '').replaceAll('/etc/fstab', fstab)])
+  execFileSync('sh', ['-ec', script.replaceAll('sudo ', '').replaceAll('/etc/', `${etc}/`)])
 
-  expect(readFileSync(fstab, 'utf8').split('\n')).toEqual([
-    root,
-    'UUID=1 /my\\040etcd xfs nofail,x-systemd.required-by=kubelet.service,x-systemd.before=kubelet.service 0 2',
-    '',
-  ])
+  expect(readFileSync(fstab, 'utf8').split('\n')).toEqual([root, 'UUID=1 /my\\040etcd xfs nofail 0 2', ''])
   expect(readFileSync(`${fstab}.before-fix`, 'utf8')).toBe(root)
+  expect(readFileSync(join(etc, 'systemd/system/kubelet.service.d/etcd-disk.conf'), 'utf8')).toBe(
+    '[Unit]\nRequiresMountsFor="/my etcd"\n',
+  )
 })
 
 test.each([
