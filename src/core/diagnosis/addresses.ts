@@ -3,14 +3,15 @@ import { hostOf } from './credentials.ts'
 import { editFix, restartCost, restarts, revertFix } from './edits.ts'
 import type { ExaminedHost, Listener } from './facts.ts'
 import {
+  append,
   costs,
   type Fault,
   type Fix,
   nameOf,
+  printLines,
   quoted,
   type Rule,
   restartKubelet,
-  shellWord,
   sudo,
 } from './finding.ts'
 import { componentsOf, isBroken, ownErrorOf, podOf } from './links.ts'
@@ -194,7 +195,7 @@ const names: Rule = (host) =>
           advice: 'Add it to /etc/hosts or to DNS.',
           commands: address
             ? [
-                `echo ${shellWord(`${address} ${name}`)} | sudo tee -a /etc/hosts`,
+                append('/etc/hosts', printLines([`${address} ${name}`])),
                 ...restarts(host, [setting.consumer]),
               ]
             : [],

@@ -2,7 +2,18 @@ import { andList } from '../../spec/nearest.ts'
 import { changedAgo, changeOf, isRecent } from './changes.ts'
 import { changedSettings, editFix, revertFix } from './edits.ts'
 import type { Endpoint, ExaminedHost, Facts } from './facts.ts'
-import { costs, edit, type Fault, type Fix, quoted, type Rule, replace, shellWord, sudo } from './finding.ts'
+import {
+  append,
+  costs,
+  edit,
+  type Fault,
+  type Fix,
+  printLines,
+  quoted,
+  type Rule,
+  replace,
+  sudo,
+} from './finding.ts'
 import { firewallFix } from './firewall.ts'
 import { hostAt, podOf, servesApi } from './links.ts'
 import { settingOf } from './settings.ts'
@@ -19,7 +30,7 @@ function unresolved(host: ExaminedHost, { host: name }: Endpoint, master: Examin
     why: `${host.name} cannot resolve its name`,
     fix: {
       advice: `Restore its DNS record. Until then, point it at ${master.name} on each node.`,
-      commands: [`echo ${shellWord(`${addressOf(master)} ${name}`)} | sudo tee -a /etc/hosts`],
+      commands: [append('/etc/hosts', printLines([`${addressOf(master)} ${name}`]))],
       cost: `This host has no failover until you remove the line.`,
     },
   }

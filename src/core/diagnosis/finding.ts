@@ -77,6 +77,10 @@ export const printLines = (lines: readonly string[]): string =>
 export const into = (file: string, command: string, mode = '600'): string =>
   `${command} | ${sudo('install', '-D', '-m', mode, '/dev/stdin', file)}${command.startsWith('printf ') ? '' : ` && ${sudo('test', '-s', file)}`}`
 
+/** Adds the output of a command to a file, whose last line may lack its end. */
+export const append = (file: string, command: string): string =>
+  `{ echo; ${command}; } | ${sudo('tee', '-a', file)} >/dev/null`
+
 /** This also ends kubelet's backoff, and makes it read a manifest that has changed while the API was down. */
 export const restartKubelet = sudo('systemctl', 'restart', 'kubelet')
 

@@ -2,6 +2,7 @@ import { andList } from '../../spec/nearest.ts'
 import type { Disk, ExaminedHost } from './facts.ts'
 import {
   ago,
+  append,
   costs,
   edit,
   type Fault,
@@ -155,8 +156,7 @@ const manualMount: Rule = ({ name, etcd, isMachine }) => {
         : [
             into(diskDropIn, printLines(['[Unit]', `RequiresMountsFor="${mountPoint}"`]), '644'),
             keepCopy('/etc/fstab'),
-            // The last line may lack its end.
-            `${printLines(['', `${entry} ${type} nofail 0 2`])} | sudo tee -a /etc/fstab`,
+            append('/etc/fstab', printLines([`${entry} ${type} nofail 0 2`])),
           ],
       cost: `${costs.none} If the disk is absent at a boot, the kubelet does not start.`,
     },

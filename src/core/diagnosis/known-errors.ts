@@ -2,7 +2,7 @@ import { andList } from '../../spec/nearest.ts'
 import { changedAgo, isRecent } from './changes.ts'
 import { clear, restartCost, restarts } from './edits.ts'
 import type { ExaminedHost } from './facts.ts'
-import { costs, edit, type Fault, into, moveAside, printLines, sudo } from './finding.ts'
+import { append, costs, edit, type Fault, moveAside, printLines, sudo } from './finding.ts'
 import { fileAt, folderOf, type Link, newestFirst, settingOf } from './settings.ts'
 import { trace } from './trace.ts'
 
@@ -165,11 +165,7 @@ function ofKernel(host: ExaminedHost, link: Link, error: string): Cause | undefi
     evidence: [],
     fix: {
       advice: 'Set them, now and for each boot.',
-      commands: [
-        into(file, printLines(wanted), '644'),
-        sudo('sysctl', '-p', file),
-        ...restarts(host, [link]),
-      ],
+      commands: [append(file, printLines(wanted)), sudo('sysctl', '-p', file), ...restarts(host, [link])],
       cost: `They apply to the whole host. ${restartCost(host, [link])}`,
     },
   }

@@ -2,7 +2,7 @@ import { kubeletCertificateFix } from './certificates.ts'
 import { hostOf } from './credentials.ts'
 import { clear, restarts, storedKubeletConfigFix } from './edits.ts'
 import type { ExaminedHost, Facts } from './facts.ts'
-import { type Fix, inOrder, into, noLoss, printLines, shellWord, sudo } from './finding.ts'
+import { append, type Fix, inOrder, into, noLoss, printLines, shellWord, sudo } from './finding.ts'
 import { canSign, kubeadmPhase, pki } from './kubeadm.ts'
 import { servesApi } from './links.ts'
 import { fileAt, folderOf, realPath, settingOf } from './settings.ts'
@@ -123,7 +123,7 @@ const tokenKey: Recipe = ({ host, facts, clear, path }, ending) => {
     commands: [
       ...clear(path),
       sudo('openssl', 'genrsa', '-out', path, '2048'),
-      `${publicKey} | ${sudo('tee', '-a', `${pki}/sa.pub`)} >/dev/null`,
+      append(`${pki}/sa.pub`, publicKey),
     ],
     cost: 'Existing tokens stay valid. A system outside the cluster that verifies tokens needs the new public key.',
   }

@@ -20,6 +20,15 @@ function scratch(): string {
   return folder
 }
 
+/** Runs a command on a stand-in for this file, whose only line lacks its end. */
+function linesAfter(command: string, path: string): string[] {
+  const own = join(scratch(), 'file')
+  writeFileSync(own, 'old')
+  const script = command.replaceAll('sudo ', '').replaceAll(path, own)
+  execFileSync('sh', ['-ec', `openssl() { echo key; }\n${script}`])
+  return readFileSync(own, 'utf8').split('\n')
+}
+
 const history = (fields = {}) => ({
   served: [],
   encryptionKeys: [],
@@ -350,9 +359,9 @@ describe('an apiserver that only times out', () => {
       host.unresolved = ['localhost']
     })
 
-    expect([id, fix.commands[0]]).toEqual([
+    expect([id, linesAfter(fix.commands[0], '/etc/hosts')]).toEqual([
       'name-unresolved',
-      "echo '127.0.0.1 localhost' | sudo tee -a /etc/hosts",
+      ['old', '127.0.0.1 localhost', ''],
     ])
   })
 
@@ -647,4 +656,28 @@ describe('the fix for the cgroup driver', () => {
   test('ends no pod if it cannot rewrite the file', () => {
     expect(applied([]).endsPods).toBe(false)
   })
+})
+
+test.each([
+  [
+    '/etc/hosts',
+    (host) => Object.assign(host.endpoint, { host: 'api.test', addresses: [], error: 'no such host' }),
+  ],
+  [
+    '/etc/kubernetes/pki/sa.pub',
+    (host) => {
+      Object.assign(file(host, '/sa.key'), { type: 'missing', keyIds: undefined })
+      down(host, 'apiserver')
+    },
+  ],
+  [
+    '/etc/sysctl.d/99-kubelet-fix.conf',
+    (host) => crashing(host, { crash: 'invalid kernel flag: kernel/panic, expected value: 10' }),
+  ],
+])('a fix that adds a line to %s keeps the last one', (path, change) => {
+  const [command] = causeOf(change)
+    .fix.commands.find((one) => one.includes(path))
+    .split(' && ')
+
+  expect(linesAfter(command, path)).toEqual(['old', expect.stringMatching(/./), ''])
 })
