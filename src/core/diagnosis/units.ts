@@ -221,7 +221,7 @@ const kubeletUnit: Rule = (host) => {
     'ExecStart=',
     `ExecStart=${program} --kubeconfig=/etc/kubernetes/kubelet.conf --config=/var/lib/kubelet/config.yaml $KUBELET_KUBEADM_ARGS $KUBELET_EXTRA_ARGS`,
   ]
-  const folder = '/etc/systemd/system/kubelet.service.d'
+  const own = `/etc/systemd/system/kubelet.service.d/${name}`
   return {
     id: 'kubelet-unit',
     link: 'kubelet',
@@ -234,8 +234,8 @@ const kubeletUnit: Rule = (host) => {
     ],
     fix: {
       advice: 'Reinstall the kubeadm package, or write the file again.',
-      commands: [into(`${folder}/${name}`, printLines(lines), '644'), reloadUnits, restartKubelet],
-      cost: costs.services,
+      commands: [...clear(host, own), into(own, printLines(lines), '644'), reloadUnits, restartKubelet],
+      cost: `Your own settings in ${own} no longer apply. Running containers keep running.`,
     },
   }
 }

@@ -681,3 +681,14 @@ test.each([
 
   expect(linesAfter(command, path)).toEqual(['old', expect.stringMatching(/./), ''])
 })
+
+test("a drop-in that hides kubeadm's is kept", () => {
+  const path = '/etc/systemd/system/kubelet.service.d/10-kubeadm.conf'
+
+  const { fix } = causeOf((host) => {
+    host.paths.unshift({ path, type: 'file', sizeBytes: 60 })
+    crashing(host, { configFile: undefined, hasKubeconfigFlag: false })
+  })
+
+  expect(fix.commands[0]).toBe(`sudo mv -T --backup=t ${path} ${path}.before-fix`)
+})
