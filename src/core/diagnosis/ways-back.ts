@@ -106,12 +106,12 @@ const copy: Way = (host, violation) => {
     .filter((one) => one.copyOf === path && one.type === 'file' && realPath(one.path) === one.path)
     .filter((one) => leadsToUsable(host, violation, `${one.path}${part}`) && isSameVersion(host, one))
     .toSorted(newestFirst)[0]
-  if (!found || isFolder(violation.setting)) return undefined
+  // With an older database, containerd would forget containers that still run, and delete newer images.
+  if (!found || kind === 'database' || isFolder(violation.setting)) return undefined
   const isBinary = kind === 'binary'
   return applied(host, violation, {
     advice: `Use ${found.path}, ${isBinary ? `which runs (${found.version})` : `a usable copy from ${ago(found.ageSeconds ?? 0)}`}.`,
     commands: [
-      ...(kind === 'database' ? [sudo('systemctl', 'stop', 'kubelet', host.runtime.name)] : []),
       ...clear(host, path),
       ...(fileAt(host, path)?.type === 'missing' ? [sudo('mkdir', '-p', folderOf(path))] : []),
       isBinary ? sudo('ln', '-s', found.path, path) : sudo('cp', '-p', found.path, path),

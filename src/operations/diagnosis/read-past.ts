@@ -29,7 +29,7 @@ const find = (where: string, depth: number, test: string): string =>
 /** The files that are unusable, and the configuration files that have changed. */
 function soughtOn(host: ExaminedHost, { sources }: Configuration): Wanted[] {
   const unusable = violationsOn(host).flatMap(({ path, setting: { kind } }): Wanted[] =>
-    !kind || ['directory', 'workspace', 'volume', 'output'].includes(kind)
+    !kind || ['directory', 'workspace', 'volume', 'output', 'database'].includes(kind)
       ? []
       : [{ path: realPath(path), kind: path === realPath(path) ? kind : 'kubeconfig' }],
   )
@@ -53,7 +53,7 @@ function isCopyOf({ path, kind }: Wanted, found: string): boolean {
   if (kind === 'binary') return true
   const isAlike = posix.basename(posix.dirname(found)).startsWith(posix.basename(posix.dirname(path)))
   const isSuffixed = /^($|[.~_-](?!allow|deny|service|conf$))/.test(other.slice(name.length))
-  return isSuffixed && (isAlike || !['file', 'text', 'database'].includes(kind ?? ''))
+  return isSuffixed && (isAlike || !['file', 'text'].includes(kind ?? ''))
 }
 
 function searchProbes(host: ExaminedHost, sought: readonly Wanted[]): Probes {

@@ -576,10 +576,12 @@ test.each([
 ])('containerd starts without its database only if no container is left: they %s', (_, status, started) => {
   const { id, fix } = causeOf((host) => {
     file(host, '/meta.db').error = 'invalid database'
+    const { path } = file(host, '/meta.db')
+    host.paths.push({ path: `${path}.bak`, type: 'file', sizeBytes: 9, copyOf: path })
     host.runtime.state = 'crashing'
   })
   const folder = scratch()
-  const programs = { sudo: 'exec "$@"', mv: '', pgrep: `exit ${status}`, systemctl: 'echo "$@"' }
+  const programs = { sudo: 'exec "$@"', mv: '', cp: '', pgrep: `exit ${status}`, systemctl: 'echo "$@"' }
   for (const [name, text] of Object.entries(programs))
     writeFileSync(join(folder, name), `#!/bin/sh\n${text}`, { mode: 0o755 })
   symlinkSync('/bin/sh', join(folder, 'sh'))
