@@ -111,3 +111,18 @@ test.each([
 
   expect([host.role, host.etcd !== undefined]).toEqual(['master', needsOne])
 })
+
+test.each(['plugins."io.containerd.grpc.v1.cri".containerd', "plugins.'io.containerd.cri.v1.images'"])(
+  'discard_unpacked_layers in [%s] is found in whichever file containerd imports',
+  async (table) => {
+    const { settings } = await readHost(
+      hostWith({
+        'systemctl cat containerd': 'ExecStart=/usr/bin/containerd',
+        'config dump': `[${table}]\n  discard_unpacked_layers = true`,
+        ...masterOutputs(),
+      }),
+    )
+
+    expect(settings.find(({ key }) => key.endsWith('.discard_unpacked_layers'))?.value).toBe('true')
+  },
+)

@@ -156,6 +156,7 @@ function runtimePart(first: Answers, second: Answers, name: string): Part {
     'grpc.address',
     'cri.pinned_images.sandbox',
     'cri.registry.config_path',
+    'cri.discard_unpacked_layers',
     ...['runtime_type', 'runtime_path', 'options.BinaryName'].map((key) => `${table}${key}`),
   ]
   const defaults = wanted.flatMap((key) => {
