@@ -1,5 +1,5 @@
 import type { ExaminedHost } from './facts.ts'
-import { isBroken } from './links.ts'
+import { isAboutCredentials, isBroken } from './links.ts'
 import { type Credential, fileAt, type HostFile, type Link, type Setting, settingOf } from './settings.ts'
 import type { Violation } from './violation.ts'
 
@@ -198,8 +198,11 @@ export function credentialProblems(
       1 / (100 + (fileAt(host, path)?.ageSeconds ?? 1e9))
     )
   }
+  // The endpoint fails in every outage, so its error must say why.
+  const fails = (link: Link): boolean =>
+    link === 'endpoint' ? isAboutCredentials(host.endpoint?.error) : isBroken(host, link)
   const mismatches = broken
-    .filter(({ isUncertain, link }) => !isUncertain || isBroken(host, link))
+    .filter(({ isUncertain, link }) => !isUncertain || fails(link))
     .flatMap(({ link, sides, problems }): Violation[] => {
       const [setting] = sides.toSorted((one, other) => suspicion(other) - suspicion(one))
       const problem = problems[setting ? sides.indexOf(setting) : 0]?.replace(/(\S+)#(\S+)/, '$2 of $1')

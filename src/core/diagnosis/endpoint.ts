@@ -15,7 +15,7 @@ import {
   sudo,
 } from './finding.ts'
 import { firewallFix } from './firewall.ts'
-import { hostAt, podOf, servesApi } from './links.ts'
+import { hostAt, isAboutCredentials, podOf, servesApi } from './links.ts'
 import { settingOf } from './settings.ts'
 
 /** Faults between a client and an apiserver that works. */
@@ -133,7 +133,7 @@ function causeOf(
   if (addresses?.length === 0) return unresolved(host, endpoint, master)
   const [address = ''] = addresses ?? []
   const holder = address.startsWith('127.') ? host : hostAt(facts, address)
-  const isRefused = !/x509|tls:|logged in|Unauthorized|readyz|\[-\]/.test(error)
+  const isRefused = !isAboutCredentials(error) && !/readyz|\[-\]/.test(error)
   if (!isRefused) return undefined
   const stopped = stoppedBalancer(holder ?? host, !holder || port !== podOf(master, 'kube-apiserver')?.port)
   if (stopped || !holder) return stopped ?? unheld(host, address, error, facts)

@@ -112,6 +112,9 @@ export function isApiUp({ hosts }: Facts): boolean {
     : hosts.some((host) => host.role === 'master' && !isBroken(host, 'kube-apiserver'))
 }
 
+/** The endpoint has answered, but one side does not accept the other's certificate. */
+export const isAboutCredentials = (error = ''): boolean => /x509|tls:|logged in|Unauthorized/.test(error)
+
 /** The kubelet rejects every manifest if its node's name cannot be part of a pod's. */
 export const isAboutNodeName = ({ name, manifestError }: Pod, { nodeName }: Kubelet): boolean =>
   !!manifestError?.includes(`Invalid value: ${name}-${nodeName}`)

@@ -492,6 +492,19 @@ describe('credentials', () => {
     )
   })
 
+  test.each([
+    ['The connection to the server was refused', false],
+    ['tls: failed to verify certificate: x509: certificate signed by unknown authority', true],
+  ])('of an admin.conf that trusts another CA are at fault after "%s": %s', (error, isBlamed) => {
+    const facts = healthy()
+    const [host] = facts.hosts
+    const { certificates } = file(host, 'pki/front-proxy-ca.crt')
+    Object.assign(file(host, 'admin.conf#certificate-authority-data'), { certificates, ageSeconds: 5 })
+    host.endpoint.error = error
+
+    expect(named(diagnose(facts).causes).includes('credential-mismatch a')).toBe(isBlamed)
+  })
+
   test("expired ones are renewed by Holdfast, which checks kubeadm's version", () => {
     const { fix } = causeOf((host) => {
       host.certificates.find(({ name }) => name === 'apiserver').validTo = '2020-01-01T00:00:00.000Z'
