@@ -620,6 +620,16 @@ test.each([
   expect([id, fix.commands.map((one) => one.split(' ')[1])]).toEqual(['endpoint-blocked', programs])
 })
 
+test('a kubeadm of another minor version is not told to renew', () => {
+  const { id, script } = causeOf((host) => {
+    host.certificates.find(({ name }) => name === 'apiserver').validTo = '2020-01-01T00:00:00.000Z'
+    Object.assign(host, { etcd: undefined, kubeadmVersion: '1.99.0' })
+    down(host, 'apiserver')
+  })
+
+  expect([id, script]).toEqual(['certificates-expired', ''])
+})
+
 test('a renewal does not end an external etcd on the same host', () => {
   const { script } = causeOf((host) => {
     host.certificates.find(({ name }) => name === 'apiserver').validTo = '2020-01-01T00:00:00.000Z'
