@@ -389,6 +389,13 @@ cni0             UP             10.244.0.1/24`
   })
 
   test.each([
+    ['/usr/sbin/iptables-legacy', 'iptables-legacy'],
+    ['', 'iptables'],
+  ])('of legacy iptables, on a host with %j, is opened with %s', (path, program) => {
+    expect(blocked('iptables', `${path}\n:INPUT DROP [0:0]`)[0].opening[0]).toBe(program)
+  })
+
+  test.each([
     ['-p tcp -m tcp --dport 22 -j ACCEPT', 1],
     ['-p tcp -m multiport --dports 22,6000:7000 -j ACCEPT', 0],
     ['! -i eth1 -j ACCEPT', 0],

@@ -8,7 +8,7 @@ export const firewallProbes: Probes = {
   nftables:
     "nft list tables | grep -vE ' (nat|mangle|raw|kube-proxy|calico.*)$' | while read -r table; do timeout 3 nft list $table; done 2>/dev/null; nft list chain ip nat POSTROUTING 2>/dev/null",
   iptables:
-    '[ ! -s /proc/net/ip_tables_names ] || timeout 3 iptables-legacy-save -t filter || timeout 3 iptables-save -t filter',
+    'command -v iptables-legacy; [ ! -s /proc/net/ip_tables_names ] || timeout 3 iptables-legacy-save -t filter || timeout 3 iptables-save -t filter',
 }
 
 interface Chain {
@@ -49,12 +49,14 @@ function nftTables(lines: readonly string[]): Table[] {
 /** In nft's words. */
 function legacyTable(lines: readonly string[]): Table {
   const table: Table = new Map()
+  // On a host with both backends, `iptables` usually writes to nftables.
+  const program = lines[0]?.endsWith('/iptables-legacy') ? 'iptables-legacy' : 'iptables'
   for (const line of lines) {
     const [, name, policy] = /^:(\S+) (\S+)/.exec(line) ?? []
     const [, chain = '', rule = ''] = /^-A (\S+) (.*)/.exec(line) ?? []
     if (name)
       table.set(name, {
-        insertion: ['iptables', '-I', name],
+        insertion: [program, '-I', name],
         hook: policy === '-' ? undefined : name.toLowerCase(),
         drops: policy === 'DROP',
         rules: [],
