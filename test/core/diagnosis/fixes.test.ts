@@ -717,3 +717,13 @@ test("a drop-in that hides kubeadm's is kept", () => {
 
   expect(fix.commands[0]).toBe(`sudo mv -T --backup=t ${path} ${path}.before-fix`)
 })
+
+test("a missing image is pulled with crictl, which uses the runtime's mirrors", () => {
+  const { script } = causeOf((host) => {
+    host.paths.push({ path: '/usr/bin/crictl', type: 'file' })
+    host.runtime.images = []
+    down(host, 'apiserver', { startError: 'ErrImagePull' })
+  })
+
+  expect(script).toMatch(/^sudo crictl --runtime-endpoint=\S+containerd.sock pull \S+apiserver:/)
+})
