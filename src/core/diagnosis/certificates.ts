@@ -5,7 +5,7 @@ import {
   type Fault,
   type Fix,
   inOrder,
-  isRepairable,
+  isRescuable,
   moveAside,
   quoted,
   type Rule,
@@ -105,7 +105,7 @@ const renewAll = (facts: Facts): Fix => ({
 
 /** The kubelets of the other nodes, which were not examined, have then expired too. */
 const needsAllNodes = (host: ExaminedHost, facts: Facts): boolean =>
-  isRepairable(facts) &&
+  isRescuable(facts) &&
   [['ca'], ['kubelet', 'apiserver']].some((names) =>
     names.every((name) => invalidOn(host, facts, (one) => one === name)),
   )
@@ -120,7 +120,7 @@ const authorities: Rule = (host, facts) => {
     when: 'now',
     problem: `a CA on ${host.name} has expired`,
     evidence: found.evidence,
-    fix: !isRepairable(facts)
+    fix: !isRescuable(facts)
       ? {
           advice:
             'Sign each CA again with its own key and subject, copy it to every node and kubeconfig, and then renew the other certificates. Do not create a new CA. `kubeadm certs renew` alone does not help.',
@@ -149,7 +149,7 @@ const ofControlPlane: Rule = (host, facts) => {
     problem: `certificates on ${host.name} ${hasExpired ? 'have expired' : 'are not valid yet'}`,
     evidence,
     // Holdfast's command keeps the CAs that each kubeconfig trusts, and refuses a kubeadm of another version.
-    fix: isRepairable(facts)
+    fix: isRescuable(facts)
       ? renewAll(facts)
       : {
           advice: `${offline.length > 0 ? `Put ${andList(offline)} into /etc/kubernetes first. ` : ''}Renew them${hasMatchingKubeadm(host) ? '' : " with a kubeadm of the cluster's version"}, then copy /etc/kubernetes/admin.conf to wherever you use it.`,
@@ -167,7 +167,7 @@ const ofControlPlane: Rule = (host, facts) => {
 
 /** Source: "Kubelet client certificate rotation fails" in kubeadm's troubleshooting guide. */
 export function kubeletCertificateFix(host: ExaminedHost, facts: Facts): Fix {
-  if (needsAllNodes(host, facts) || (host.role === 'worker' && isRepairable(facts))) return renewAll(facts)
+  if (needsAllNodes(host, facts) || (host.role === 'worker' && isRescuable(facts))) return renewAll(facts)
   if (!canSign(host, 'ca'))
     return {
       advice: `On a master, run \`kubeadm kubeconfig user --org system:nodes --client-name system:node:${host.name}\`. Save its output here as /etc/kubernetes/kubelet.conf, remove ${rotated}, and restart the kubelet.`,

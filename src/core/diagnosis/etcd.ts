@@ -9,7 +9,7 @@ import {
   type Fault,
   type Fix,
   inOrder,
-  isRepairable,
+  isRescuable,
   quoted,
   type Rule,
   restartKubelet,
@@ -91,7 +91,7 @@ function otherDataFix(host: ExaminedHost): Fix | undefined {
 function dataFix(host: ExaminedHost, facts: Facts): Fix {
   const keep = `Copy ${host.etcd?.folder} before you try anything else.`
   if (hasQuorumWithout(facts, host)) return { advice: rejoinAdvice(host), commands: [], cost: rejoinCost }
-  if (damageOn(host) && isRepairable(facts) && isAlone(host))
+  if (damageOn(host) && isRescuable(facts) && isAlone(host))
     return {
       advice:
         'Salvage it. That keeps the damaged data, and stops for your choice if there is a backup or the result is not exact.',

@@ -102,8 +102,8 @@ export const withHoldfast = ({ cluster, adoption }: Facts, command: string, flag
   ['holdfast', command, cluster, flags].filter(Boolean).join(' '),
 ]
 
-/** Whether `host adopt` would accept the cluster without its API, which Holdfast's repairs need. */
-export const isRepairable = ({ hosts }: Facts): boolean =>
+/** Whether `host adopt` would accept the cluster without its API, which a rescue needs. */
+export const isRescuable = ({ hosts }: Facts): boolean =>
   hosts.some(
     ({ isMachine, etcd, files, kubelet }) =>
       !isMachine &&

@@ -7,7 +7,7 @@ import {
   edit,
   type Fault,
   into,
-  isRepairable,
+  isRescuable,
   keepCopy,
   printLines,
   quoted,
@@ -186,7 +186,7 @@ const changedAddress: Rule = (host, facts) => {
       `Its manifests, certificates and etcd member use ${old}, but it has ${andList(own) || 'no address'}.`,
       ...logged(host, /cannot assign requested address/),
     ],
-    fix: isRepairable(facts)
+    fix: isRescuable(facts)
       ? {
           advice: `${giveBack} Otherwise move the cluster to the new address.`,
           // Another network may be only what is left after a link has failed.

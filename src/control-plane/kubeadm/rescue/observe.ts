@@ -9,7 +9,7 @@ import { fileContents } from '../host/read-files.ts'
 import { nodesAuthority } from '../manifests/needed-files.ts'
 import type { StepContext } from '../steps/step-context.ts'
 
-/** A node as a repair sees it. Never log it: it has private keys. */
+/** A node as a rescue sees it. Never log it: it has private keys. */
 export interface RescueHost {
   name: string
   /** Its SSH address in the spec. */
@@ -18,7 +18,7 @@ export interface RescueHost {
   facts: HostFacts
   /** By path. */
   texts: ReadonlyMap<string, string>
-  /** What an unfinished repair has replaced, by the original path. */
+  /** What an unfinished rescue has replaced, by the original path. */
   originals: ReadonlyMap<string, string>
   /** How far its clock is from this workstation's. */
   skewMs: number
