@@ -2,9 +2,20 @@ import { andList } from '../../spec/nearest.ts'
 import { changedAgo, changeOf, isRecent } from './changes.ts'
 import { changedSettings, editFix, revertFix } from './edits.ts'
 import type { Endpoint, ExaminedHost, Facts } from './facts.ts'
-import { costs, edit, type Fault, type Fix, quoted, type Rule, replace, shellWord, sudo } from './finding.ts'
+import {
+  append,
+  costs,
+  edit,
+  type Fault,
+  type Fix,
+  printLines,
+  quoted,
+  type Rule,
+  replace,
+  sudo,
+} from './finding.ts'
 import { firewallFix } from './firewall.ts'
-import { hostAt, podOf, servesApi } from './links.ts'
+import { hostAt, isAboutCredentials, podOf, servesApi } from './links.ts'
 import { settingOf } from './settings.ts'
 
 /** Faults between a client and an apiserver that works. */
@@ -19,7 +30,7 @@ function unresolved(host: ExaminedHost, { host: name }: Endpoint, master: Examin
     why: `${host.name} cannot resolve its name`,
     fix: {
       advice: `Restore its DNS record. Until then, point it at ${master.name} on each node.`,
-      commands: [`echo ${shellWord(`${addressOf(master)} ${name}`)} | sudo tee -a /etc/hosts`],
+      commands: [append('/etc/hosts', printLines([`${addressOf(master)} ${name}`]))],
       cost: `This host has no failover until you remove the line.`,
     },
   }
@@ -122,7 +133,7 @@ function causeOf(
   if (addresses?.length === 0) return unresolved(host, endpoint, master)
   const [address = ''] = addresses ?? []
   const holder = address.startsWith('127.') ? host : hostAt(facts, address)
-  const isRefused = !/x509|tls:|logged in|Unauthorized|readyz|\[-\]/.test(error)
+  const isRefused = !isAboutCredentials(error) && !/readyz|\[-\]/.test(error)
   if (!isRefused) return undefined
   const stopped = stoppedBalancer(holder ?? host, !holder || port !== podOf(master, 'kube-apiserver')?.port)
   if (stopped || !holder) return stopped ?? unheld(host, address, error, facts)

@@ -20,6 +20,15 @@ function scratch(): string {
   return folder
 }
 
+/** Runs a command on a stand-in for this file, whose only line lacks its end. */
+function linesAfter(command: string, path: string): string[] {
+  const own = join(scratch(), 'file')
+  writeFileSync(own, 'old')
+  const script = command.replaceAll('sudo ', '').replaceAll(path, own)
+  execFileSync('sh', ['-ec', `openssl() { echo key; }\n${script}`])
+  return readFileSync(own, 'utf8').split('\n')
+}
+
 const history = (fields = {}) => ({
   served: [],
   encryptionKeys: [],
@@ -127,6 +136,19 @@ describe("etcd's data", () => {
     ])
   })
 
+  test('is not bootstrapped by the next fix if its disk fails to mount', () => {
+    const facts = healthy()
+    const [host] = facts.hosts
+    Object.assign(host.etcd, { unmounted: '/var/lib/etcd', isMountDeclared: true, hasLog: false })
+    down(host, 'etcd')
+    crashing(host, { state: 'stopped' })
+
+    expect(diagnose(facts).causes.map(({ fix }) => fix.commands)).toEqual([
+      ['sudo systemctl start /var/lib/etcd && sudo systemctl restart kubelet'],
+      [],
+    ])
+  })
+
   test('is dropped from a member only if the others have it, and quorum', () => {
     expect(causeOf((host) => down(host, 'etcd', damage), 3).fix).toMatchObject({
       advice: expect.stringContaining('member remove'),
@@ -158,6 +180,23 @@ describe("etcd's data", () => {
 
     expect(script).toBe('')
   })
+
+  test.each([
+    ['has the cluster', { names: [] }, false],
+    ['is empty', undefined, true],
+  ])(
+    'gives way to a copy only if it is empty, not if admin.conf is merely forbidden: it %s',
+    (_, cluster, isReplaced) => {
+      const path = '/etc/kubernetes/tmp/kubeadm-backup-etcd-2026-01-01-00-00-00/etcd'
+
+      const { id, script } = causeOf((host) => {
+        host.etcd.emptySign = 'Forbidden'
+        host.history = history({ cluster, dataFolders: [{ path, ageSeconds: 9e6 }] })
+      })
+
+      expect([id, script.includes(path)]).toEqual(['cluster-empty', isReplaced])
+    },
+  )
 
   test('of a lone member is salvaged', () => {
     expect(causeOf((host) => down(host, 'etcd', damage)).fix.commands.at(-1)).toBe('holdfast recover --yes')
@@ -320,9 +359,9 @@ describe('an apiserver that only times out', () => {
       host.unresolved = ['localhost']
     })
 
-    expect([id, fix.commands[0]]).toEqual([
+    expect([id, linesAfter(fix.commands[0], '/etc/hosts')]).toEqual([
       'name-unresolved',
-      "echo '127.0.0.1 localhost' | sudo tee -a /etc/hosts",
+      ['old', '127.0.0.1 localhost', ''],
     ])
   })
 
@@ -453,6 +492,19 @@ describe('credentials', () => {
     )
   })
 
+  test.each([
+    ['The connection to the server was refused', false],
+    ['tls: failed to verify certificate: x509: certificate signed by unknown authority', true],
+  ])('of an admin.conf that trusts another CA are at fault after "%s": %s', (error, isBlamed) => {
+    const facts = healthy()
+    const [host] = facts.hosts
+    const { certificates } = file(host, 'pki/front-proxy-ca.crt')
+    Object.assign(file(host, 'admin.conf#certificate-authority-data'), { certificates, ageSeconds: 5 })
+    host.endpoint.error = error
+
+    expect(named(diagnose(facts).causes).includes('credential-mismatch a')).toBe(isBlamed)
+  })
+
   test("expired ones are renewed by Holdfast, which checks kubeadm's version", () => {
     const { fix } = causeOf((host) => {
       host.certificates.find(({ name }) => name === 'apiserver').validTo = '2020-01-01T00:00:00.000Z'
@@ -482,20 +534,20 @@ test.each([
 })
 
 test('a disk that is added to fstab holds up the kubelet, and not the boot', () => {
-  const [facts, fstab] = [healthy(), join(scratch(), 'fstab')]
+  const [facts, etc] = [healthy(), scratch()]
+  const fstab = join(etc, 'fstab')
   const root = 'LABEL=root / ext4 defaults 0 1'
   writeFileSync(fstab, root)
   facts.hosts[0].etcd.manualMount = { mountPoint: '/my etcd', type: 'xfs', source: 'UUID=1', isBind: false }
 
   const script = diagnose(facts).nextBoot[0].fix.commands.join('\n')
-  execFileSync('sh', ['-ec', script.replaceAll('sudo ', '').replaceAll('/etc/fstab', fstab)])
+  execFileSync('sh', ['-ec', script.replaceAll('sudo ', '').replaceAll('/etc/', `${etc}/`)])
 
-  expect(readFileSync(fstab, 'utf8').split('\n')).toEqual([
-    root,
-    'UUID=1 /my\\040etcd xfs nofail,x-systemd.required-by=kubelet.service,x-systemd.before=kubelet.service 0 2',
-    '',
-  ])
+  expect(readFileSync(fstab, 'utf8').split('\n')).toEqual([root, 'UUID=1 /my\\040etcd xfs nofail 0 2', ''])
   expect(readFileSync(`${fstab}.before-fix`, 'utf8')).toBe(root)
+  expect(readFileSync(join(etc, 'systemd/system/kubelet.service.d/etcd-disk.conf'), 'utf8')).toBe(
+    '[Unit]\nRequiresMountsFor="/my etcd"\n',
+  )
 })
 
 test.each([
@@ -537,10 +589,12 @@ test.each([
 ])('containerd starts without its database only if no container is left: they %s', (_, status, started) => {
   const { id, fix } = causeOf((host) => {
     file(host, '/meta.db').error = 'invalid database'
+    const { path } = file(host, '/meta.db')
+    host.paths.push({ path: `${path}.bak`, type: 'file', sizeBytes: 9, copyOf: path })
     host.runtime.state = 'crashing'
   })
   const folder = scratch()
-  const programs = { sudo: 'exec "$@"', mv: '', pgrep: `exit ${status}`, systemctl: 'echo "$@"' }
+  const programs = { sudo: 'exec "$@"', mv: '', cp: '', pgrep: `exit ${status}`, systemctl: 'echo "$@"' }
   for (const [name, text] of Object.entries(programs))
     writeFileSync(join(folder, name), `#!/bin/sh\n${text}`, { mode: 0o755 })
   symlinkSync('/bin/sh', join(folder, 'sh'))
@@ -564,6 +618,16 @@ test.each([
   })
 
   expect([id, fix.commands.map((one) => one.split(' ')[1])]).toEqual(['endpoint-blocked', programs])
+})
+
+test('a kubeadm of another minor version is not told to renew', () => {
+  const { id, script } = causeOf((host) => {
+    host.certificates.find(({ name }) => name === 'apiserver').validTo = '2020-01-01T00:00:00.000Z'
+    Object.assign(host, { etcd: undefined, kubeadmVersion: '1.99.0' })
+    down(host, 'apiserver')
+  })
+
+  expect([id, script]).toEqual(['certificates-expired', ''])
 })
 
 test('a renewal does not end an external etcd on the same host', () => {
@@ -617,4 +681,49 @@ describe('the fix for the cgroup driver', () => {
   test('ends no pod if it cannot rewrite the file', () => {
     expect(applied([]).endsPods).toBe(false)
   })
+})
+
+test.each([
+  [
+    '/etc/hosts',
+    (host) => Object.assign(host.endpoint, { host: 'api.test', addresses: [], error: 'no such host' }),
+  ],
+  [
+    '/etc/kubernetes/pki/sa.pub',
+    (host) => {
+      Object.assign(file(host, '/sa.key'), { type: 'missing', keyIds: undefined })
+      down(host, 'apiserver')
+    },
+  ],
+  [
+    '/etc/sysctl.d/99-kubelet-fix.conf',
+    (host) => crashing(host, { crash: 'invalid kernel flag: kernel/panic, expected value: 10' }),
+  ],
+])('a fix that adds a line to %s keeps the last one', (path, change) => {
+  const [command] = causeOf(change)
+    .fix.commands.find((one) => one.includes(path))
+    .split(' && ')
+
+  expect(linesAfter(command, path)).toEqual(['old', expect.stringMatching(/./), ''])
+})
+
+test("a drop-in that hides kubeadm's is kept", () => {
+  const path = '/etc/systemd/system/kubelet.service.d/10-kubeadm.conf'
+
+  const { fix } = causeOf((host) => {
+    host.paths.unshift({ path, type: 'file', sizeBytes: 60 })
+    crashing(host, { configFile: undefined, hasKubeconfigFlag: false })
+  })
+
+  expect(fix.commands[0]).toBe(`sudo mv -T --backup=t ${path} ${path}.before-fix`)
+})
+
+test("a missing image is pulled with crictl, which uses the runtime's mirrors", () => {
+  const { script } = causeOf((host) => {
+    host.paths.push({ path: '/usr/bin/crictl', type: 'file' })
+    host.runtime.images = []
+    down(host, 'apiserver', { startError: 'ErrImagePull' })
+  })
+
+  expect(script).toMatch(/^sudo crictl --runtime-endpoint=\S+containerd.sock pull \S+apiserver:/)
 })
