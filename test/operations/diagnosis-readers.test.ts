@@ -3,7 +3,7 @@ import { localHost } from '../../src/base/exec/local.ts'
 import { runProbes } from '../../src/base/exec/probes.ts'
 import { diagnose } from '../../src/core/diagnosis/diagnose.ts'
 import { describeDiagnosis } from '../../src/core/diagnosis/text.ts'
-import { endpointIn } from '../../src/operations/diagnosis/read-cluster.ts'
+import { emptySignIn, endpointIn } from '../../src/operations/diagnosis/read-cluster.ts'
 import { readHost } from '../../src/operations/diagnosis/read-host.ts'
 import { commandOf, filesOfUnit } from '../../src/operations/diagnosis/units.ts'
 import { mutationsOf } from '../mutations.ts'
@@ -92,6 +92,22 @@ test.each([
   ])
 
   expect(endpointIn(first, second, { addresses: ['10.0.0.1'], port: 6443 })?.error).toBe(error)
+})
+
+test.each([
+  ['revoked, if the kubelet may read', true, [undefined, true]],
+  ['in an empty cluster, if the kubelet may not', false, ['Forbidden', undefined]],
+])('a forbidden admin.conf is %s', (_, ok, expected) => {
+  const text = `1 ${btoa('    server: https://10.0.0.1:6443')} /etc/kubernetes/admin.conf`
+  const first = new Map([['certificates', { ok: true, text }]])
+  const second = new Map([
+    ['apiserver', { ok: true, text: 'ok' }],
+    ['ownConfig', { ok, text: 'Error from server (Forbidden): configmaps "kubeadm-config" is forbidden' }],
+  ])
+
+  const { isRevoked } = endpointIn(first, second, { addresses: [], port: 6443 })
+
+  expect([emptySignIn(second), isRevoked]).toEqual(expected)
 })
 
 test.each([

@@ -15,6 +15,7 @@ import {
   sudo,
 } from './finding.ts'
 import { firewallFix } from './firewall.ts'
+import { canSign, kubeadmPhase } from './kubeadm.ts'
 import { hostAt, isAboutCredentials, podOf, servesApi } from './links.ts'
 import { settingOf } from './settings.ts'
 
@@ -188,4 +189,41 @@ const endpoint: Rule = (host, facts) => {
   }
 }
 
-export const endpointRules: Rule[] = [endpoint, disabledBalancer]
+const adminGroup = 'kubeadm:cluster-admins'
+const rbac = 'rbac.authorization.k8s.io'
+const adminBinding = {
+  apiVersion: `${rbac}/v1`,
+  kind: 'ClusterRoleBinding',
+  metadata: { name: adminGroup },
+  roleRef: { apiGroup: rbac, kind: 'ClusterRole', name: 'cluster-admin' },
+  subjects: [{ apiGroup: rbac, kind: 'Group', name: adminGroup }],
+}
+
+/** The binding is the cluster's, so only the first master that notices reports it. super-admin.conf bypasses RBAC. */
+const revokedAdmin: Rule = (host, { hosts }) => {
+  if (hosts.find(({ endpoint }) => endpoint?.isRevoked) !== host) return undefined
+  const hasKubeconfig = host.files.includes('super-admin.conf')
+  const issue = hasKubeconfig ? [] : [kubeadmPhase(host, ['kubeconfig', 'super-admin'])]
+  const kubectl = sudo('kubectl', '--kubeconfig=/etc/kubernetes/super-admin.conf', 'auth', 'reconcile', '-f-')
+  return {
+    id: 'admin-revoked',
+    link: 'endpoint',
+    when: 'now',
+    problem: `admin.conf on ${host.name} has lost its permissions`,
+    evidence: [
+      'The API forbids it to read the kubeadm-config ConfigMap, which the kubelet can read.',
+      `kubeadm grants those permissions with the ClusterRoleBinding ${adminGroup}.`,
+    ],
+    fix: {
+      advice:
+        'Restore that binding with super-admin.conf, unless it was deleted to revoke a leaked admin.conf.',
+      commands:
+        hasKubeconfig || canSign(host, 'ca')
+          ? [...issue, `${printLines([JSON.stringify(adminBinding)])} | ${kubectl}`]
+          : [],
+      cost: 'Every copy of admin.conf has full access again.',
+    },
+  }
+}
+
+export const endpointRules: Rule[] = [endpoint, disabledBalancer, revokedAdmin]

@@ -280,4 +280,6 @@ export interface Endpoint {
   addresses?: string[] | undefined
   /** Empty if it is ready, and undefined if it only accepts connections. */
   error?: string | undefined
+  /** The API forbids admin.conf to read what the kubelet can read. */
+  isRevoked?: boolean | undefined
 }

@@ -118,6 +118,8 @@ function healthUrlOf(manifest: Manifest): string {
   return `https://${isIPv4(bound) && bound !== '0.0.0.0' ? bound : '127.0.0.1'}:${portOf(manifest)}`
 }
 
+const configPath = '/api/v1/namespaces/kube-system/configmaps/kubeadm-config'
+
 /** @param running the manifests of the pods that listen */
 export function clusterFollowUps(
   first: Answers,
@@ -132,6 +134,8 @@ export function clusterFollowUps(
   const metrics = URL.parse(flagOf(etcd, 'listen-metrics-urls')?.split(',')[0] ?? '')
   const path = (flag: string): string | undefined => onHost(flagOf(etcd, flag) ?? '', etcd?.mounts ?? [])
   const own = apiserver && healthUrlOf(apiserver)
+  const ownGet = (path: string, kubeconfig: string): string =>
+    kubectlGet(path, { kubeconfig, server: own, 'tls-server-name': 'kubernetes' })
   const client = URL.parse(flagOf(etcd, 'listen-client-urls')?.split(',')[0] ?? '')
   return {
     kubeletHealth: kubelet && connect(kubelet.address, kubelet.port, 'GET /healthz HTTP/1.0\\r\\n\\r\\n'),
@@ -157,16 +161,13 @@ export function clusterFollowUps(
         'client-key': path('peer-key-file'),
         'certificate-authority': path('peer-trusted-ca-file'),
       })}`,
-    apiserver:
-      own &&
-      server &&
-      hasKubectl &&
-      kubectlGet('/readyz', { kubeconfig: server.kubeconfig, server: own, 'tls-server-name': 'kubernetes' }),
+    apiserver: own && server && hasKubectl && ownGet('/readyz', server.kubeconfig),
+    // Nodes may read it too, so the kubelet's answer tells a revoked admin.conf from an empty cluster.
     ownConfig:
       own &&
       hasKubectl &&
       server?.kubeconfig.endsWith('/admin.conf') &&
-      `${kubectlGet('/api/v1/namespaces/kube-system/configmaps/kubeadm-config', { kubeconfig: server.kubeconfig, server: own, 'tls-server-name': 'kubernetes' })} >/dev/null`,
+      `${ownGet(configPath, server.kubeconfig)} >/dev/null || ${ownGet(configPath, kubeletPaths.kubeconfig)} >/dev/null`,
     endpoint:
       server &&
       (hasKubectl
@@ -204,8 +205,11 @@ export function readinessOf(link: string | undefined, answers: Answers): string 
 }
 
 /** An apiserver that has just started forbids everything. */
-export const emptySignIn = (second: Answers): string | undefined =>
+const denialIn = (second: Answers): string | undefined =>
   second.get('apiserver')?.ok ? /\((NotFound|Forbidden)\)/.exec(textOf(second, 'ownConfig'))?.[1] : undefined
+
+export const emptySignIn = (second: Answers): string | undefined =>
+  second.get('ownConfig')?.ok ? undefined : denialIn(second)
 
 function etcdReadiness(second: Answers): string | undefined {
   const answer = second.get('etcdHealth')
@@ -237,7 +241,15 @@ export function endpointIn(
   // On a busy host, an apiserver's checks time out for one request and pass for the next.
   const isReady = isOwn && error?.startsWith('/readyz') && readinessOf('kube-apiserver', second) === ''
   const isTested = !!error || hasProgram(first, 'kubectl')
-  return server && { ...server, addresses, error: isReady ? '' : isTested ? error : undefined }
+  const isRevoked = second.get('ownConfig')?.ok && denialIn(second) === 'Forbidden'
+  return (
+    server && {
+      ...server,
+      addresses,
+      error: isReady ? '' : isTested ? error : undefined,
+      ...(isRevoked && { isRevoked }),
+    }
+  )
 }
 
 type Member = Etcd['peers'][number]

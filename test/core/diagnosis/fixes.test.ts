@@ -47,6 +47,17 @@ test.each(recordings)('each fix in %s says what it costs', (name) => {
   expect([...causes, ...nextBoot].filter(({ fix }) => !fix.cost)).toEqual([])
 })
 
+test('a revoked admin.conf is one cause on three masters, and its fix leaves etcd alone', () => {
+  const facts = healthy(3)
+  for (const { endpoint } of facts.hosts) Object.assign(endpoint, { isRevoked: true })
+
+  const { causes, etcdData } = diagnose(facts)
+
+  expect(causes.map(({ id }) => id)).toEqual(['admin-revoked'])
+  expect(causes[0].fix.commands.at(-1)).toMatch(/kubeadm:cluster-admins.*super-admin\.conf auth reconcile/)
+  expect(etcdData.map(({ state }) => state)).toEqual(Array(3).fill('present'))
+})
+
 describe('another minor version', () => {
   const upgraded = (name: 'etcd' | 'apiserver', hasServed: boolean, oldControllers = true) =>
     causeOf((host) => {

@@ -63,6 +63,14 @@ const fromIssueTrackers: Outage[] = [
     script: `${encryptSecrets}\n${upgradeWithoutTheFlag}`,
     cause: /encryption-provider-config|at-rest\.yaml/,
   },
+  // kubeadm's documentation revokes a leaked admin.conf this way.
+  {
+    name: "the administrators' ClusterRoleBinding was deleted",
+    script:
+      'kubectl --kubeconfig=/etc/kubernetes/admin.conf delete clusterrolebinding kubeadm:cluster-admins',
+    reboots: false,
+    cause: /kubeadm:cluster-admins/,
+  },
 ]
 
 /** Outages from public reports. To add a list, import it and spread it here. */
