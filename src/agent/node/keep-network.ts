@@ -14,7 +14,8 @@ import {
 } from '../../kube/network/cni.ts'
 import { vxlan } from '../../kube/network/pod-network.ts'
 import { bootScriptsFolder, sysctlsFile } from '../../kube/settings/machine-files.ts'
-import { isPlugin } from '../../spec/networking.ts'
+import { isNetworkPreset, isPlugin } from '../../spec/networking.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
 import { command } from '../command.ts'
 import type { AgentContext, BootNetworkSetup } from '../context.ts'
 import { repeat } from '../scheduler.ts'
@@ -25,8 +26,10 @@ import { ownNetwork } from './own-network.ts'
 const sysctlFolder = '/etc/sysctl.d'
 const defaultRoute = '0.0.0.0/0'
 
+type Networking = ClusterSpec['spec']['networking']
+
 interface NetworkOptions {
-  /** False if Holdfast does not own the route to the Service CIDR. */
+  /** False if the host's default route is meant to cover the Service CIDR. */
   routesServices: boolean
   boot?: BootNetworkSetup | undefined
   /** Parts that start a process run half as often. Default: 15,000. */
@@ -42,7 +45,8 @@ export function keepNetwork(
   { routesServices, boot, everyMs = 15_000 }: NetworkOptions,
 ): void {
   const { address } = context.identity
-  const { kind, podCidr, serviceCidr } = context.cluster.spec.networking
+  const { networking } = context.cluster.spec
+  const { kind, podCidr } = networking
   const hasPodNetwork = !isPlugin(kind)
   void repeat(context, 'settings of the kernel', everyMs, async () => {
     await keepSysctls(address, hasPodNetwork, boot)
@@ -51,8 +55,8 @@ export function keepNetwork(
     await command('modprobe', [bridgeFilterModule])
   })
   if (boot) void repeat(context, 'machine network', everyMs, () => keepUplink(address, boot))
-  if (routesServices)
-    void repeat(context, 'route to services', everyMs, serviceRouteKeeper(address, serviceCidr))
+  if (routesServices || isNetworkPreset(kind))
+    void repeat(context, 'route to services', everyMs, linkRouteKeeper(address, networking, routesServices))
   if (!hasPodNetwork) return
   const masquerade = keptTable(masqueradeTable)
   void repeat(context, 'masquerading', 2 * everyMs, () => masquerade(renderMasquerade(podCidr)))
@@ -137,15 +141,34 @@ async function keepUplink(address: string, { links, routes }: BootNetworkSetup):
   logRestored(lines)
 }
 
+/** The gateway of every Calico pod. Nothing has this address, and no packet is sent to it. */
+const calicoGateway = '169.254.1.1/32'
+
 /**
- * kube-proxy redirects packets to Service addresses, but without a route none are sent. Machines without egress have
- * no default route, so their apiservers could not reach webhooks or aggregated APIs.
+ * What a node must route to its own interface, because machines without egress have no default route. Pure.
+ * - kube-proxy redirects packets to Service addresses, but without a route none are sent.
+ * - Linux answers a Calico pod's ARP request for its gateway only if the node has a route to that address.
  */
-function serviceRouteKeeper(address: string, serviceCidr: string): () => Promise<void> {
+export function linkRoutes(
+  { kind, serviceCidr }: Pick<Networking, 'kind' | 'serviceCidr'>,
+  { routesServices, hasDefaultRoute }: { routesServices: boolean; hasDefaultRoute: boolean },
+): string[] {
+  if (hasDefaultRoute) return routesServices ? [serviceCidr] : []
+  if (!routesServices && !isNetworkPreset(kind)) return []
+  return kind === 'calico' || kind === 'cni' ? [serviceCidr, calicoGateway] : [serviceCidr]
+}
+
+function linkRouteKeeper(
+  address: string,
+  networking: Networking,
+  routesServices: boolean,
+): () => Promise<void> {
   let isSetUp = false
   return async () => {
-    if (isSetUp && routedDevices().has(serviceCidr)) return
-    const lines = [`route replace ${serviceCidr} dev ${ownNetwork(address).device}`]
+    const present = routedDevices()
+    const lines = linkRoutes(networking, { routesServices, hasDefaultRoute: present.has(defaultRoute) })
+      .filter((cidr) => !isSetUp || !present.has(cidr))
+      .map((cidr) => `route replace ${cidr} dev ${ownNetwork(address).device}`)
     await runBatch('ip', lines)
     if (isSetUp) logRestored(lines)
     isSetUp = true

@@ -8,6 +8,7 @@ import { type Target, targetIn } from '../../e2e/support/client.ts'
 import { convertTo, hostBed } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { runAt } from '../../e2e/support/operator.ts'
+import { routesFile } from '../../e2e/support/plain-host.ts'
 import { untilMasters } from '../../e2e/support/pool.ts'
 import { probeArchive } from '../../e2e/support/probe.ts'
 import { usesRealImages } from '../../e2e/support/real-images.ts'
@@ -38,6 +39,9 @@ const values = {
   whisker: { enabled: false },
 }
 
+/** The hosts have no default route, so their administrator adds these for Services and for the pods' gateway. */
+const routes = ['10.96.0.0/12', '169.254.1.1'].map((to) => `ip route replace ${to} dev eth0\n`).join('')
+
 const validate = ['validate', 'cluster', 'shop', '--quick', '--wait=5m']
 
 /** A kubeadm cluster with one master, whose administrator installed Calico. Each case builds on the one before. */
@@ -66,6 +70,10 @@ describe.runIf(usesRealImages)('Calico under an adopted cluster', { timeout: 20 
   }
 
   async function installCalico(): Promise<void> {
+    for (const { host } of bed.hosts) {
+      await host.writeFile(routesFile, routes)
+      await host.run(['sh', '-e', routesFile])
+    }
     const kubeconfig = await host('a').host.readFile('/etc/kubernetes/admin.conf')
     admin = targetIn(kubeconfig)
     const env = { KUBECONFIG: join(bed.computer, 'admin.conf') }
