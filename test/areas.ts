@@ -39,9 +39,9 @@ export const areas: Record<string, string[]> = Object.fromEntries(
   }),
 )
 
-/** They judge speed, so no other file runs next to them. */
+/** They judge speed or need all CPUs, so no other file runs next to them. */
 const soloFiles: string[] = [
-  'test/soak/{changes,commands,conformance,fleet,fleet-hosts,hosts-faults,hosts-vm,vm}/*.test.ts',
+  'test/soak/{calico,changes,commands,conformance,fleet,fleet-hosts,hosts-faults,hosts-vm,vm}/*.test.ts',
   'test/soak/backups/0-during-upgrade.test.ts',
   'test/soak/healing/0[45]-*.test.ts',
   'test/soak/hosts-diagnose/{generated,reported}.test.ts',
