@@ -12,7 +12,7 @@ interface Area {
 const listed: Record<string, Area> = {
   'aws-account': { folders: ['aws-docs', 'aws-self-test'] },
   'aws-master': { folders: ['aws-lost-zone', 'aws-worker-zones'] },
-  calico: { minutes: 55 },
+  calico: { minutes: 45 },
   commands: { folders: ['watching'] },
   computers: { folders: ['assets'] },
   conformance: { minutes: 90 },
