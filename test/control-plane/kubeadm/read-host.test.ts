@@ -199,6 +199,15 @@ for _ in $(seq 50); do ss -Hlun | grep -q :53 && break; sleep 0.1; done`
     await expect(examineHost(host, role)).rejects.toThrow(/Cannot read .* on a: .*Input\/output error/s)
   })
 
+  test.each([
+    ['is killed by a signal', 'kill -SEGV $$', true],
+    ['works', '', false],
+  ])("a node's nft that %s", async (_, script, nftCrashes) => {
+    const host = fakeRoot({ ...worker, ...program('nft', script) })
+
+    expect(await examineHost(host, role)).toMatchObject({ nftCrashes })
+  })
+
   test('a kernel without iptables has no such rules', async () => {
     const host = fakeRoot(failing('iptables', 'Table does not exist (do you need to insmod?)'))
 
