@@ -44,7 +44,7 @@ export async function fetchAssets(given: AssetOptions): Promise<{ isComplete: bo
   if (isComplete) await installMissing({ report, stop, wanted: packagesFor({ makesAssets: !bundle }) })
   await (isComplete ? resolveAssets : resolvePortableAssets)(options)
   await obtainProbe(context, arch)
-  if (isComplete) await obtainBusybox(context)
+  await obtainBusybox(context, arch)
   const helm = helmRecipe()
   if (given.withHelm || bundle?.assets.some(({ key }) => key === assetId(helm).key))
     await obtain(helm, context)

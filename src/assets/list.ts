@@ -98,7 +98,7 @@ async function observeAssets({
   const metricsServer = await observe(metricsServerRecipe(versions))
   if (metricsServer) made[metricsServer.name] = metricsServer
   await observe(probeRecipe(versions.architecture))
-  if (isLocal) await observe(busyboxRecipe())
+  await observe(busyboxRecipe(versions.architecture))
   // These are needed only on demand, so never list them as missing.
   for (const optional of [helmRecipe(), linearizableRecipe()])
     if (await readAsset(cache, assetId(optional))) await observe(optional)

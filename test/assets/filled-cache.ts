@@ -2,6 +2,7 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Asset, publishAsset } from '../../src/assets/cache.ts'
 import { metricsServerRecipe } from '../../src/assets/catalog.ts'
+import { binariesRoot } from '../../src/assets/debian/binaries.ts'
 import { binRecipe, type InputAssets, imagesRecipe, templateRecipe } from '../../src/assets/derived.ts'
 import { machineRootRecipe } from '../../src/assets/machine-root.ts'
 import { assetId, type Recipe } from '../../src/assets/recipe.ts'
@@ -11,9 +12,11 @@ import { kubernetes } from '../../src/base/constants.ts'
 
 const versions = componentVersions(kubernetes.defaultVersion)
 
-const publish = (cache: string, recipe: Recipe): Promise<Asset> =>
+/** Puts an asset into the cache, with a small file in place of its content. */
+export const publish = (cache: string, recipe: Recipe): Promise<Asset> =>
   publishAsset(cache, assetId(recipe), async (dir) => {
     await writeFile(join(dir, 'file'), recipe.name)
+    if (recipe.name === 'nft') await mkdir(binariesRoot(dir))
     if (recipe === machineRootRecipe) {
       await mkdir(join(dir, 'var/lib/dpkg'), { recursive: true })
       await writeFile(join(dir, 'var/lib/dpkg/status'), '')

@@ -57,7 +57,6 @@ test('machines with another processor have other assets, and none of the local c
   expect(other.filter(({ path = '' }) => paths.includes(path))).toEqual([])
   expect(own.map(({ name }) => name).filter((name) => !other.some((one) => one.name === name))).toEqual([
     'machine-root',
-    'busybox',
     'containerd-template',
   ])
 })
