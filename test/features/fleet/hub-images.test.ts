@@ -1,9 +1,14 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
+import { architectures } from '../../../src/assets/architecture.ts'
+import { engineRecipe, imageOf } from '../../../src/assets/fleet.ts'
 import { marks } from '../../../src/features/fleet/engine-api.ts'
-import { nodesWithoutImages } from '../../../src/features/fleet/operations/hub-images.ts'
+import { nodesWithoutImages, programsOf } from '../../../src/features/fleet/operations/hub-images.ts'
 import { fleetTraits } from '../../../src/features/fleet/traits.ts'
 import { masterLabel } from '../../../src/kube/kubeadm/nodes.ts'
+import { writeCluster } from '../../../src/spec/write.ts'
+import { keys } from '../../../src/state/store/keys.ts'
 import { declarationWith } from '../../core/healing/declared.ts'
+import { declare, testOperation } from '../../operations/support.ts'
 
 test.each([
   ['before a failover', 'abc', ['c']],
@@ -27,4 +32,35 @@ test.each([
   }
 
   expect(await nodesWithoutImages(session as never, { hub: 'hub' } as never)).toEqual(expected)
+})
+
+const nodeOf = (architecture: string, status: string) => ({
+  status: { nodeInfo: { architecture }, conditions: [{ type: 'Ready', status }] },
+})
+
+async function engineImageFor(items: object[]): Promise<string> {
+  const { operation, remove } = testOperation()
+  onTestFinished(remove)
+  await operation.store.put(keys.clusterSpec('try'), writeCluster(declare().cluster))
+  const session = {
+    operation,
+    traits: new Map([['try', { isLocal: false }]]),
+    reached: new Map([['try', { api: { list: async () => ({ items }) } }]]),
+  }
+  return (await programsOf(session as never, { hub: 'try' } as never)).engineImage
+}
+
+test.each(architectures)('a hub of %s machines gets their images while no node is Ready', async (arch) => {
+  expect(await engineImageFor([{}, nodeOf(arch, 'Unknown')])).toBe(imageOf(engineRecipe(arch)))
+})
+
+test('a leftover node does not decide the architecture, but a second Ready one is refused', async () => {
+  const ready = nodeOf('arm64', 'True')
+
+  expect(await engineImageFor([nodeOf('amd64', 'Unknown'), ready])).toBe(imageOf(engineRecipe('arm64')))
+  await expect(engineImageFor([nodeOf('amd64', 'True'), ready])).rejects.toThrow(/amd64 and arm64/)
+})
+
+test("a hub without nodes does not get the workstation's images", async () => {
+  await expect(engineImageFor([])).rejects.toMatchObject({ code: 'cluster-not-ready' })
 })

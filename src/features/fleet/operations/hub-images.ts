@@ -1,11 +1,11 @@
 import { readFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import { cachedAgent } from '../../../assets/agent-cache.ts'
-import { architecture } from '../../../assets/architecture.ts'
+import { type Architecture, architecture } from '../../../assets/architecture.ts'
 import { engineRecipe, imageOf, nodeImageRecipe } from '../../../assets/fleet.ts'
 import { obtain } from '../../../assets/recipe.ts'
 import { assetContext } from '../../../assets/resolve.ts'
-import { InvalidInputError } from '../../../base/errors.ts'
+import { HoldfastError, InvalidInputError } from '../../../base/errors.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
 import { type Deployment, isReady, type Node } from '../../../kube/api/objects.ts'
 import { masterLabel } from '../../../kube/kubeadm/nodes.ts'
@@ -33,19 +33,33 @@ async function readyNodes(session: Session, { hub }: Fleet): Promise<Node[]> {
   return items.filter(isReady)
 }
 
-/** @throws InvalidInputError if the hub has machines of several architectures */
-async function recipesOf(session: Session, fleet: Fleet) {
-  const { home, report, stop } = session.operation
-  const nodes = isLocal(session, fleet) ? [] : await readyNodes(session, fleet)
-  const [kind, other] = new Set(nodes.map(({ status }) => status?.nodeInfo?.architecture))
+/**
+ * A node that is not Ready may be a leftover, so it counts only while none is Ready.
+ * @throws InvalidInputError if the hub has machines of several architectures
+ * @throws HoldfastError `cluster-not-ready` if no node has reported one
+ */
+async function architectureOf(session: Session, fleet: Fleet): Promise<Architecture> {
+  if (isLocal(session, fleet)) return architecture()
+  const { items } = await reach(session, fleet.hub).api.list<Node>('/api/v1/nodes')
+  const nodes = items.some(isReady) ? items.filter(isReady) : items
+  const [kind, other] = new Set(nodes.flatMap(({ status }) => status?.nodeInfo?.architecture || []))
   if (other)
     throw new InvalidInputError(
       `${fleet.hub} has both ${kind} and ${other} machines`,
       [],
       'Specify a hub with a single architecture.',
     )
+  if (kind) return architecture(kind)
+  throw new HoldfastError('cluster-not-ready', `No node of ${fleet.hub} has reported its architecture`, {
+    remedy: `Check \`holdfast validate cluster ${fleet.hub}\`, and rerun the command.`,
+  })
+}
+
+async function recipesOf(session: Session, fleet: Fleet) {
+  const { home, report, stop } = session.operation
+  const arch = await architectureOf(session, fleet)
   const context = await assetContext({ cache: home.cache, report, stop })
-  const [engine, node] = [engineRecipe(architecture(kind)), nodeImageRecipe(architecture(kind), context)]
+  const [engine, node] = [engineRecipe(arch), nodeImageRecipe(arch, context)]
   const cluster = await openCluster(session.operation, fleet.hub)
   const isKept = isLocal(session, fleet) || cluster.cloud.upload !== undefined
   return {
