@@ -23,7 +23,8 @@ export interface SmokeTestNode {
   images: readonly SmokeTestImage[]
   /** Why the node is skipped. */
   leftOut?: string | undefined
-  architecture: 'amd64' | 'arm64'
+  /** As its kubelet reports it. Holdfast may have no assets for it. */
+  architecture: string
   /** Holdfast can load images only into containerd. */
   runsContainerd: boolean
 }
@@ -99,14 +100,14 @@ const kindLabels = [
 
 export function toSmokeTestNode(node: Node, mayPull = false): SmokeTestNode {
   const leftOut = whySkipped(node)
-  const { architecture, containerRuntimeVersion } = node.status?.nodeInfo ?? {}
+  const { architecture = 'unknown', containerRuntimeVersion } = node.status?.nodeInfo ?? {}
   return {
     name: node.metadata?.name ?? '',
     kind: JSON.stringify(kindLabels.map((label) => node.metadata?.labels?.[label])),
     taints: (node.spec?.taints ?? []).filter(({ effect }) => effect !== 'PreferNoSchedule'),
     unwell: unhealthyConditions(node),
     images: imagesOf(node, mayPull),
-    architecture: architecture === 'arm64' ? 'arm64' : 'amd64',
+    architecture,
     runsContainerd: containerRuntimeVersion?.startsWith('containerd:') ?? true,
     ...(leftOut && { leftOut }),
   }

@@ -1,4 +1,5 @@
 import { randomInt } from 'node:crypto'
+import { architecture } from '../../assets/architecture.ts'
 import { messageOf } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import type { CheckResult } from '../../control-plane/checks/check.ts'
@@ -94,7 +95,7 @@ async function knownToBeDown(context: ApiContext): Promise<Map<string, string>> 
 }
 
 /** Holdfast's sandbox image has BusyBox, but the official one on existing hosts does not. */
-async function loadBusybox(
+export async function loadBusybox(
   operation: Operation,
   cluster: Cluster,
   lacking: readonly SmokeTestNode[],
@@ -107,9 +108,9 @@ async function loadBusybox(
     import('../machines/load-image.ts'),
   ])
   const software = remoteSoftware({ cache: home.cache, report, stop })
-  for (const [architecture, some] of Map.groupBy(nodes, (node) => node.architecture)) {
+  for (const [reported, some] of Map.groupBy(nodes, (node) => node.architecture)) {
     try {
-      const path = await software.busybox(architecture)
+      const path = await software.busybox(architecture(reported))
       const only = some.map(({ name }) => name)
       await loadImage(operation, cluster, { source: path, path, isOwn: true, only })
     } catch (error) {
