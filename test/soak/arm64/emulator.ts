@@ -40,6 +40,7 @@ export const nodeLibraries = once(() =>
 const handlerFor = (program: string): string =>
   String.raw`:arm64:M::\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\xb7\x00:\xff\xff\xff\xff\xff\xff\xff\x00\xff\xff\xff\xff\xff\xff\xff\xff\xfe\xff\xff\xff:${program}:F`
 
+/** The shell stays process 1, where qemu would hang instead of dying from its program's signal. */
 const setUp = `
   mount -t binfmt_misc none /proc/sys/fs/binfmt_misc || { echo 'This test needs Linux 6.7' >&2; exit 1; }
   printf %s "$1" >/proc/sys/fs/binfmt_misc/register
@@ -48,7 +49,9 @@ const setUp = `
   [ -z "$3" ] || ip link set lo up
   root=$2
   shift 3
-  exec chroot "$root" "$@"`
+  ulimit -c 0
+  chroot "$root" "$@"
+  exit`
 
 interface Options {
   /** For servers on this host's loopback. By default, the command has only a loopback of its own. */
