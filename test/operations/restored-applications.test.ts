@@ -215,7 +215,10 @@ test('replicas on an unreachable node are named, but a workload needs one that i
 
   expect(error.message.match(/shop\/\S+/g)).toEqual(['shop/Deployment/single'])
   expect(accepted).toBeUndefined()
-  expect(said('warning')).toEqual([expect.stringMatching(/\(b\).*: shop\/Deployment\/web$/)])
+  expect(said('warning')).toEqual([
+    expect.stringMatching(/^shop\/Deployment\/single .*\(b\).*five minutes/),
+    expect.stringMatching(/\(b\).*: shop\/Deployment\/web$/),
+  ])
 })
 
 test('a node that reports but is not ready excuses nothing', async () => {

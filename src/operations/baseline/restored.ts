@@ -134,6 +134,7 @@ async function awaitWorkloads(context: GuardContext, baseline: Baseline, wait: W
       if (!recovered.has(key)) stranded.set(key, lost)
     }
     const lagging = await comparer.poll(api, { workloads }, recovered, false)
+    for (const { key } of lagging) adviseOnStranded(context, key, stranded.get(key) ?? [])
     const [first] = lagging
     if (first && isLast) throw await regression(api, lagging, wait)
     if (first && !hasWaited) {
@@ -167,6 +168,18 @@ async function awaitWorkloads(context: GuardContext, baseline: Baseline, wait: W
     warnOnce(`Replicas on unreachable nodes (${listed(nodes)}) were not waited for: ${listed(short)}`)
   const foreign = [...comparer.foreign].map(([key, how]) => `${key} (${how})`)
   if (foreign.length > 0) warnOnce(`Not compared, because they have changed since: ${listed(foreign)}`)
+}
+
+/** Calico's operator is one such workload: its only pod tolerates every taint. */
+function adviseOnStranded({ cluster, warnOnce }: GuardContext, key: string, nodes: readonly string[]): void {
+  if (nodes.length === 0) return
+  const remedy = cluster().declaration.cluster.spec.hosts
+    ? ' If a host is permanently lost, `holdfast host gone HOST --yes` frees its pods.'
+    : ''
+  warnOnce(
+    `${key} waits for replicas on unreachable nodes (${listed([...new Set(nodes)])}). Kubernetes replaces those after five minutes, unless they belong to a StatefulSet or tolerate such a node.${remedy}`,
+    'stranded',
+  )
 }
 
 async function regression(api: KubeApi, lagging: Lagging[], { done, remedy }: Wait): Promise<HoldfastError> {

@@ -127,9 +127,17 @@ describe.runIf(usesRealImages)('Calico under an adopted cluster', { timeout: 20 
     via = 'd'
     for (const { machine } of hosts('bc')) await killMachine(bed.home, machine)
 
-    await run(['recover', 'shop', `--gone=${names('bc')}`, '--yes'])
+    // Calico's operator may be on a lost host, which it tolerates for ever.
+    await run(['recover', 'shop', `--gone=${names('bc')}`, '--yes', '--validation-timeout=0'])
 
     await expectNetwork(site, 'recovered', names('ad'))
+  })
+
+  test('runs all its controllers again once the lost hosts are removed', async () => {
+    await run(['host', 'convert', 'shop', '--masters=host-d', '--no-taint', '--yes'])
+    for (const name of names('bc')) await run(['host', 'gone', name, '--yes'])
+
     await untilCalicoIsAvailable(site)
+    await expectNetwork(site, 'removed', names('ad'))
   })
 })
