@@ -1,7 +1,7 @@
 import { blocker, error, type Problem, warning } from '../../../base/errors.ts'
 import { awsZoneError, regionOf } from '../../../spec/aws-zones.ts'
 import { andList } from '../../../spec/nearest.ts'
-import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
+import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
 import { awsFieldProblems } from './fields.ts'
 
 /** Older images do not have cgroup v2, which current kubelets require. */
@@ -29,6 +29,7 @@ export function awsProblems({ cluster, groups }: Declaration): Problem[] {
   }
   return [
     ...problems,
+    ...clusterTagProblems(cluster),
     ...awsFieldProblems({ cluster, groups }),
     ...imageProblems(groups),
     ...securityGroupProblems(groups),
@@ -40,6 +41,23 @@ function tagError(key: string, value: string): string | undefined {
   if (key === '' || key.length > 128) return 'must have 1 to 128 characters'
   if (value.length > 256) return 'has a value of more than 256 characters'
   return key.toLowerCase().startsWith('aws:') ? 'begins with aws:, which is reserved for AWS' : undefined
+}
+
+/**
+ * The cloud controller manager reads the cluster's ID from its machine's tags, and exits if it finds two
+ * (`findClusterIDs` in cloud-provider-aws).
+ */
+function clusterTagProblems({ spec }: ClusterSpec): Problem[] {
+  if (!spec.addons.loadBalancer) return []
+  return Object.keys(spec.cloudLabels)
+    .filter((key) => key === 'KubernetesCluster' || key.startsWith('kubernetes.io/cluster/'))
+    .map((key) =>
+      blocker(
+        `cluster.spec.cloudLabels["${key}"]`,
+        `the tag "${key}" names a cluster, and the loadBalancer add-on cannot start on machines with a second cluster tag`,
+        "Remove it. Holdfast adds this cluster's own tag.",
+      ),
+    )
 }
 
 /** One problem per image or ID, with all groups that use it. Its path is the first group's. */
