@@ -76,12 +76,14 @@ export function apiFront(moto: Moto, iam: Iam, onPassed: (call: Call) => void = 
     return true
   }
 
+  const volumeIn = async (parameters: URLSearchParams) =>
+    (await moto.facts()).volumes.find(({ id }) => id === parameters.get('VolumeId'))
+
   async function serve(request: IncomingMessage, response: ServerResponse): Promise<unknown> {
     const sent = await buffer(request)
     const { caller, asked, call } = read(request, sent)
     const { service, action, parameters, url } = asked
-    const refuse = (status: number, code: string) =>
-      response.writeHead(status).end(`<Error><Code>${code}</Code></Error>`)
+    const refuse = (status: number, code: string) => response.writeHead(status).end(errorOf(service, code))
     const page = pages.next(['NextToken', 'Marker', 'marker'].map((name) => parameters.get(name)).join(''))
     if (page) return response.end(page)
     if (!url.searchParams.has('continuation-token')) front.calls.push(call)
@@ -92,6 +94,10 @@ export function apiFront(moto: Moto, iam: Iam, onPassed: (call: Call) => void = 
       const answer = await pass(request, asked, sent)
       return pipeline(answer, response.writeHead(answer.statusCode ?? 500, answer.headers))
     }
+    // The provisioner may delete a volume twice. AWS's own policies for the driver also require a tag for that, and the
+    // driver accepts only this error, so EC2 is assumed to look for the volume before it asks IAM.
+    if (action === 'DeleteVolume' && !(await volumeIn(parameters)))
+      return refuse(400, 'InvalidVolume.NotFound')
     if (!(await front.allows(caller, asked)))
       return refuse(403, service === 'ec2' ? 'UnauthorizedOperation' : 'AccessDenied')
     if (fault && 'answer' in fault) return response.end(pages.first(action, fault.answer))
@@ -102,7 +108,7 @@ export function apiFront(moto: Moto, iam: Iam, onPassed: (call: Call) => void = 
     if (action === 'GetEbsDefaultKmsKeyId')
       return response.end(`<${action}Response><kmsKeyId>alias/aws/ebs</kmsKeyId></${action}Response>`)
     if (action === 'AttachVolume') {
-      const volume = (await moto.facts()).volumes.find(({ id }) => id === parameters.get('VolumeId'))
+      const volume = await volumeIn(parameters)
       if (volume && isNew(volume.createdAt)) return refuse(400, 'InvalidVolume.NotFound')
     }
     onPassed(call)
@@ -112,7 +118,7 @@ export function apiFront(moto: Moto, iam: Iam, onPassed: (call: Call) => void = 
       return refuse(403, 'AccessDenied')
     if (service === 's3' || status !== 200)
       return pipeline(answer, response.writeHead(status, answer.headers))
-    const first = pages.first(action, await readText(answer))
+    const first = pages.first(action, await readText(answer), pageSizeFor(asked))
     if (first !== undefined) return response.end(first)
     if (parameters.has('VolumeId.1')) return refuse(400, 'InvalidVolume.NotFound')
     if (parameters.has('InstanceId.1')) return refuse(400, 'InvalidInstanceID.NotFound')
@@ -154,6 +160,19 @@ export function apiFront(moto: Moto, iam: Iam, onPassed: (call: Call) => void = 
     allows: async (caller, asked) => mayDo(caller, await permissionsFor(asked, moto.facts)),
   }
   return front
+}
+
+/** The cloud controller reads only the first page of subnets. EC2 sends them all unless the caller sets a limit. */
+const pageSizeFor = ({ action, headers }: Asked): number | undefined =>
+  action === 'DescribeSubnets' && String(headers['user-agent']).includes('aws-sdk-go') ? 1_000 : undefined
+
+/** AWS's SDKs find the code only in their service's envelope. */
+function errorOf(service: string, code: string): string {
+  const error = `<Error><Code>${code}</Code></Error>`
+  if (service === 's3') return error
+  return service === 'ec2'
+    ? `<Response><Errors>${error}</Errors></Response>`
+    : `<ErrorResponse>${error}</ErrorResponse>`
 }
 
 const route53Actions: Record<string, string> = {

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { elementsAt, parseXml, textAt, type Xml } from '../../src/base/aws/xml.ts'
 
-const pageSize = 2
+const smallPage = 2
 /** For so long, EC2 does not know a new instance, volume or version of a launch template. */
 export const lagMs = 3_000
 
@@ -39,7 +39,7 @@ export function pager() {
       return page
     },
     /** @returns the first page; undefined if the whole answer was too new. */
-    first(action: string, text: string): string | undefined {
+    first(action: string, text: string, pageSize = smallPage): string | undefined {
       const kind = lists[action]
       const [root] = kind ? parseXml(text).children : []
       if (!kind || !root) return text

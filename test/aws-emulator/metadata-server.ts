@@ -9,6 +9,7 @@ export interface BootedInstance extends Pick<InstanceFacts, 'id' | 'zone' | 'add
 }
 
 const role = 'machine'
+const lifetimeHeader = 'x-aws-ec2-metadata-token-ttl-seconds'
 
 /** EC2's metadata service, version 2, for all machines of a bridge: it identifies the caller by its address. */
 export function metadataServer(instanceAt: (address: string) => BootedInstance | undefined): Server {
@@ -16,8 +17,11 @@ export function metadataServer(instanceAt: (address: string) => BootedInstance |
     const send = (status: number, text = '') => response.writeHead(status).end(text)
     const instance = instanceAt(request.socket.remoteAddress ?? '')
     if (!instance) return send(404)
-    // The token is bound to its instance.
-    if (request.method === 'PUT') return send(200, `token-of-${instance.id}`)
+    // The token is bound to its instance. AWS's SDK for Go rejects one without its lifetime.
+    if (request.method === 'PUT')
+      return response
+        .writeHead(200, { [lifetimeHeader]: request.headers[lifetimeHeader] ?? '' })
+        .end(`token-of-${instance.id}`)
     if (request.headers['x-aws-ec2-metadata-token'] !== `token-of-${instance.id}`) return send(401)
     const path = (request.url ?? '').replace(/^\/[^/]+\//, '')
     if (path === 'meta-data/managed-ssh-keys/active-keys/root/')

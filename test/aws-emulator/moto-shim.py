@@ -15,6 +15,7 @@ from moto.ec2.exceptions import EC2ClientError, VolumeInUseError
 from moto.ec2.responses.elastic_block_store import ElasticBlockStore
 from moto.ec2.responses.vpcs import VPCs
 from moto.ec2instanceconnect.responses import Ec2InstanceConnectResponse
+from moto.elb.models import FakeHealthCheck, LoadBalancer
 from moto.s3.exceptions import S3ClientError
 from moto.s3.responses import S3Response
 
@@ -81,6 +82,21 @@ def create_volume_once(self):
 
 
 ElasticBlockStore.create_volume = create_volume_once
+
+# A new classic load balancer has a health check. The cloud controller crashes on one without.
+classic_balancer = LoadBalancer.__init__
+
+
+def with_health_check(self, *args, **kwargs):
+    classic_balancer(self, *args, **kwargs)
+    if self.listeners:
+        target = f"TCP:{self.listeners[0].instance_port}"
+        self.health_check = FakeHealthCheck(
+            timeout=5, healthy_threshold=10, unhealthy_threshold=2, interval=30, target=target
+        )
+
+
+LoadBalancer.__init__ = with_health_check
 
 # How an operator reaches machines over SSH. The servers behind these names run beside moto.
 

@@ -4,8 +4,6 @@ import bisect
 import itertools
 import json
 import os
-import random
-import string
 from datetime import datetime, timedelta, timezone
 
 from moto.autoscaling.models import autoscaling_backends
@@ -14,7 +12,7 @@ from moto.ec2.models import ec2_backends
 from moto.ec2.models.instances import Instance
 from moto.ec2.models.subnets import Subnet
 from moto.elb.models import elb_backends
-from moto.elbv2.models import FakeLoadBalancer, elbv2_backends
+from moto.elbv2.models import elbv2_backends
 from moto.iam import models as iam_models
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication
 from moto.route53.models import route53_backends
@@ -22,18 +20,6 @@ from moto.s3.models import FakeDeleteMarker, S3Backend, s3_backends
 from moto_scaling import scaling
 from moto_stacks import publish_debian
 from werkzeug.wrappers import Request, Response
-
-load_balancer = FakeLoadBalancer.__init__
-
-
-def with_capitals(self, *args, **kwargs):
-    """CloudFormation names a load balancer after its logical ID, and the name in DNS keeps the capitals."""
-    load_balancer(self, *args, **kwargs)
-    suffix = "".join(random.choices(string.ascii_letters, k=12))
-    self.dns_name = f"holdfa-Holdf-{suffix}-{random.getrandbits(64):016x}.elb.{self.arn.split(':')[3]}.amazonaws.com"
-
-
-FakeLoadBalancer.__init__ = with_capitals
 
 # Machines have one bridge, whatever their subnets are.
 if network := os.environ.get("MACHINE_NETWORK"):

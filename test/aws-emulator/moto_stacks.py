@@ -1,11 +1,14 @@
 """What moto's CloudFormation lacks for the stack of a cluster. A test double, nothing more."""
 
 import json
+import random
+import string
 
 from moto.autoscaling.models import FakeAutoScalingGroup, autoscaling_backends
 from moto.cloudformation.parsing import ResourceMap
 from moto.core import DEFAULT_ACCOUNT_ID
 from moto.ec2.models import EC2Backend, ec2_backends
+from moto.ec2.models.launch_templates import LaunchTemplateVersion
 from moto.ec2.models.nat_gateways import NatGateway
 from moto.elbv2.models import FakeLoadBalancer, elbv2_backends
 from moto.ssm.models import SimpleSystemManagerBackend
@@ -14,7 +17,7 @@ from moto.ssm.models import SimpleSystemManagerBackend
 def create_load_balancer(cls, name, definition, account_id, region, **kwargs):
     """moto ignores the scheme's default and the tags."""
     properties = definition["Properties"]
-    return elbv2_backends[account_id][region].create_load_balancer(
+    balancer = elbv2_backends[account_id][region].create_load_balancer(
         name,
         properties.get("SecurityGroups", []),
         properties.get("Subnets"),
@@ -22,6 +25,10 @@ def create_load_balancer(cls, name, definition, account_id, region, **kwargs):
         loadbalancer_type=properties.get("Type", "application"),
         tags=properties.get("Tags"),
     )
+    # CloudFormation names a load balancer after its logical ID, and the name in DNS keeps the capitals.
+    suffix = "".join(random.choices(string.ascii_letters, k=12))
+    balancer.dns_name = f"holdfa-Holdf-{suffix}-{random.getrandbits(64):016x}.elb.{region}.amazonaws.com"
+    return balancer
 
 
 FakeLoadBalancer.create_from_cloudformation_json = classmethod(create_load_balancer)
@@ -51,6 +58,27 @@ def update_group(cls, original_resource, new_resource_name, cloudformation_json,
 
 
 FakeAutoScalingGroup.update_from_cloudformation_json = classmethod(update_group)
+
+
+def security_groups_of(version):
+    """moto overlooks those of a launch template's network interfaces."""
+    cards = version.data.get("NetworkInterfaces", [])
+    return [*version.data.get("SecurityGroups", []), *(id for card in cards for id in card.get("Groups", []))]
+
+
+LaunchTemplateVersion.security_groups = property(security_groups_of)
+
+
+create_subnet_association = EC2Backend.create_subnet_association
+
+
+def associate_in_table(self, route_table_id, subnet_id):
+    """moto keeps a stack's associations out of their route tables, so every subnet would look private."""
+    self.associate_route_table(route_table_id, subnet_id=subnet_id)
+    return create_subnet_association(self, route_table_id, subnet_id)
+
+
+EC2Backend.create_subnet_association = associate_in_table
 
 
 def delete_nat_gateway(cls, name, definition, account_id, region):
