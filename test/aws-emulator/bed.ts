@@ -56,11 +56,17 @@ const ownLoopback = `127.${1 + ((process.pid >> 8) % 254)}.${process.pid % 256}`
 /** Where the operator finds load balancers. Nothing listens at the second address. */
 const fromOutside = { open: `${ownLoopback}.1`, internal: `${ownLoopback}.2` }
 
-/**
- * @param isBare a new account, whose machines download Kubernetes. That takes minutes and gigabytes. Otherwise machines
- * have it already, and the account is prepared for `storePlace`.
- */
-export async function startBed({ isBare = false } = {}): Promise<Bed> {
+interface BedOptions {
+  /**
+   * A new account, whose machines download Kubernetes. That takes minutes and gigabytes. Otherwise machines have it
+   * already, and the account is prepared for `storePlace`.
+   */
+  isBare?: boolean
+  /** Writes images into `dir` that replace the add-ons' stand-ins, and returns their archives. */
+  realImages?: (dir: string, endpoint: string) => Promise<string[]>
+}
+
+export async function startBed({ isBare = false, realImages }: BedOptions = {}): Promise<Bed> {
   const folder = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
   const { cache } = resolveHome({ ...process.env, HOLDFAST_HOME: folder })
   const home = { ...resolveHome({ HOLDFAST_HOME: folder }), cache }
@@ -91,7 +97,7 @@ export async function startBed({ isBare = false } = {}): Promise<Bed> {
   const instances = instancesOn(home, cluster.name, assets, {
     layer,
     nft,
-    standIns,
+    addonImages: [standIns, ...((await realImages?.(join(folder, 'images'), account.endpoint)) ?? [])],
     gateway,
     endpoint: account.endpoint,
     isBare,

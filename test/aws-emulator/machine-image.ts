@@ -77,8 +77,8 @@ export interface Image {
   layer: string
   /** From `placeNft`. */
   nft: string
-  /** From `writeStandIns`. */
-  standIns: string
+  /** Archives with the images of the add-ons. A later one replaces the names of an earlier one. */
+  addonImages: readonly string[]
   gateway: string
   /** Of AWS's API. */
   endpoint: string
@@ -103,7 +103,7 @@ growpart: {mode: 'off'}
  */
 export function layImage(
   upper: string,
-  { layer, nft, standIns, gateway, endpoint, isBare }: Image,
+  { layer, nft, addonImages, gateway, endpoint, isBare }: Image,
   balancers: readonly string[],
 ): void {
   const put = (path: string, text: string) => {
@@ -141,9 +141,12 @@ ExecStart=/usr/bin/umount /opt/holdfast/node /opt/holdfast/agent.cjs${isBare ? '
   const later = '[Unit]\nAfter=cloud-init.service\nConditionPathExists=/etc/holdfast/user-data.json\n'
   put(`${units}/holdfast-agent.service.d/later.conf`, later)
   if (isBare) put(`${units}/containerd.service.d/later.conf`, later)
-  copyFileSync(standIns, join(upper, 'stand-ins.tar'))
-  const load = `/opt/holdfast/bin/ctr --namespace k8s.io images import --local --label=${pinnedImage} /stand-ins.tar`
-  put(`${units}/containerd.service.d/stand-ins.conf`, `[Service]\nExecStartPost=${load}\n`)
+  const load = `/opt/holdfast/bin/ctr --namespace k8s.io images import --local --label=${pinnedImage}`
+  const loads = addonImages.map((archive, at) => {
+    copyFileSync(archive, join(upper, `addon-${at}.tar`))
+    return `ExecStartPost=${load} /addon-${at}.tar\n`
+  })
+  put(`${units}/containerd.service.d/addons.conf`, `[Service]\nTimeoutStartSec=300\n${loads.join('')}`)
   // For the agent and the tasks that it or an operator starts.
   const variable = `AWS_ENDPOINT_URL=${endpoint}\n`
   put('/etc/systemd/system.conf.d/endpoint.conf', `[Manager]\nDefaultEnvironment=${variable}`)

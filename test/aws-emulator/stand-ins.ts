@@ -21,18 +21,17 @@ const recipe: Recipe = {
   build: (dir, making) => goBuild(program, dir, making),
 }
 
+export const addonContainers = () =>
+  [storage, loadBalancer]
+    .flatMap((addon) => addon.manifests(declare().cluster))
+    .flatMap(({ spec }) => (spec as DaemonSet['spec'])?.template?.spec?.containers ?? [])
+
 /**
  * Test machines reach no registry, and `validate` fails while a system pod cannot start. This image has the names of all
  * images of the AWS add-ons, and does none of their work.
  */
 export async function writeStandIns(cache: string, file: string): Promise<string> {
-  const { cluster } = declare()
-  const [reference, ...aliases] = new Set(
-    [storage, loadBalancer]
-      .flatMap((addon) => addon.manifests(cluster))
-      .flatMap(({ spec }) => (spec as DaemonSet['spec'])?.template?.spec?.containers ?? [])
-      .map(({ image }) => image),
-  )
+  const [reference, ...aliases] = new Set(addonContainers().map(({ image }) => image))
   const { dir } = await obtain(recipe, await assetContext({ cache, report: silent, sites: false }))
   const layer = await layerOf([['stand-in', join(dir, 'stand-in')]])
   await writeImage(

@@ -8,12 +8,14 @@ import { sha256OfFile } from '../../../src/base/exec/local.ts'
  * Writes an image into `dir`, in the format of `docker save`.
  * @param layers the folder of each layer, by the layer's file name
  * @param unused tar patterns of the files to leave out
+ * @param settings the image's own `Env` and `Entrypoint`
  */
 export async function writeFolderImage(
   dir: string,
   reference: string,
   layers: Record<string, string>,
   unused: readonly string[],
+  settings: { Env?: string[]; Entrypoint?: string[] } = {},
 ): Promise<string> {
   const digests: string[] = []
   for (const [name, from] of Object.entries(layers)) {
@@ -23,7 +25,7 @@ export async function writeFolderImage(
   const config = {
     architecture: architecture(),
     os: 'linux',
-    config: { Env: ['PATH=/usr/sbin:/usr/bin:/sbin:/bin'] },
+    config: { Env: ['PATH=/usr/sbin:/usr/bin:/sbin:/bin'], ...settings },
     rootfs: { type: 'layers', diff_ids: digests },
   }
   const manifest = [{ Config: 'config.json', RepoTags: [reference], Layers: Object.keys(layers) }]
