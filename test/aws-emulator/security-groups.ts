@@ -26,14 +26,21 @@ const ingress = (
       return sources.map((source) => ({ ...rule, source }))
     })
 
+/** For ICMP, the two ports are a type and a code, and -1 stands for all. */
+function matchOf({ protocol, from, to }: IngressRule): string {
+  if (protocol === '-1') return ''
+  if (protocol !== 'icmp') return `${protocol} dport ${from}-${to}`
+  const field = (name: string, value: number | null) => (Number(value) < 0 ? '' : ` icmp ${name} ${value}`)
+  return `ip protocol icmp${field('type', from)}${field('code', to)}`
+}
+
 /**
  * The table that stands in for a machine's security groups, in its own network namespace. It comes before any NAT,
  * and does not apply to the metadata service.
  */
 export function nftablesOf(facts: Facts, groups: readonly string[], gateway: string): string {
   const rules = ingress(facts, groups, gateway).map(
-    ({ source, protocol, from, to }) =>
-      `ip saddr ${source} ${protocol === '-1' ? '' : `${protocol} dport ${from}-${to} `}accept`,
+    (rule) => `ip saddr ${rule.source} ${matchOf(rule)} accept`,
   )
   return `table ip security-groups
 delete table ip security-groups
