@@ -6,7 +6,7 @@ import { parseJson } from '../../base/format.ts'
 import { isObject } from '../../base/shape.ts'
 import type { Machine, Volume } from '../../core/inventory.ts'
 import type { EtcdName, Role } from '../../spec/types.ts'
-import { tags } from './tags.ts'
+import { tags } from './spec/tags.ts'
 
 /** Every call that commands make, apart from those to the state store. `aws iam-policy` prints them. */
 export const operatorCalls = {

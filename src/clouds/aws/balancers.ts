@@ -1,7 +1,7 @@
 import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
 import type { EndpointTarget, Inventory } from '../../core/inventory.ts'
 import { type AwsApi, AwsRefusedError, classic, numbered, tagsOf } from './api.ts'
-import { isCreatedByKubernetes, isOwnedBy, type Owner, tags } from './tags.ts'
+import { isCreatedByKubernetes, isOwnedBy, type Owner, tags } from './spec/tags.ts'
 
 /** AWS describes the tags of at most this many resources per call. */
 const maxResourcesPerCall = 20

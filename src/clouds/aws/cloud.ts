@@ -39,10 +39,10 @@ import { deleteLeftoversOfServices, untilFree } from './leftovers.ts'
 import { describeMachineType } from './machine-type.ts'
 import { observeCluster } from './observe.ts'
 import { missingPackages } from './packages.ts'
+import { type Owner, ownerOf } from './spec/tags.ts'
 import type { StorePlace } from './stack/roles.ts'
 import { deleteStack, type StackWork, stackStatus } from './stack-api.ts'
 import { foldDeletion, foldSteps } from './steps.ts'
-import { type Owner, ownerOf } from './tags.ts'
 import { placeWorkers } from './worker-zones.ts'
 
 interface AwsCloudOptions {

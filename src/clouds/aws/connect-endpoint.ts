@@ -1,6 +1,6 @@
 import { textAt, type Xml } from '../../base/aws/xml.ts'
 import { type AwsApi, describeInstances, filters, tagsOf } from './api.ts'
-import { isOwnedBy, tags } from './tags.ts'
+import { isOwnedBy, tags } from './spec/tags.ts'
 
 /** An EC2 Instance Connect Endpoint, which tunnels to the SSH port of any machine in its VPC. */
 export interface ConnectEndpoint {

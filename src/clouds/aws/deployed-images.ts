@@ -5,8 +5,8 @@ import type { AwsApi } from './api.ts'
 import { architectureOf, bastionType, defaultImage, machineTypesOf } from './defaults.ts'
 import { resolveParameters } from './legacy.ts'
 import { bastionGroup, launchDataOf, resourcesOfType, type Template } from './resources.ts'
+import type { Owner } from './spec/tags.ts'
 import { deployedTemplate } from './stack-api.ts'
-import type { Owner } from './tags.ts'
 import { readUserData } from './user-data.ts'
 
 /** The desired image of an instance group. */

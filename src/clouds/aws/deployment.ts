@@ -20,10 +20,10 @@ import { newNatZones, placementOf, sharedNatProblems } from './placement.ts'
 import { accountProblems } from './preflight/account.ts'
 import { type LookedUp, lookUp } from './preflight/all.ts'
 import { bastionGroup, type Resource, resourcesOfType, type Template } from './resources.ts'
+import { isOwnedBy, ownerOf, tags } from './spec/tags.ts'
 import type { StorePlace } from './stack/roles.ts'
 import { deployStack, describeStack, type StackWork } from './stack-api.ts'
 import { accessStep, foldSteps, type StackStep, stackName } from './steps.ts'
-import { isOwnedBy, ownerOf, tags } from './tags.ts'
 
 /** The public keys that verify a cluster's tokens, as PEM. */
 export interface ServiceAccountKeys {

@@ -8,7 +8,7 @@ import type { Declaration } from '../../spec/types.ts'
 import { type AwsApi, describeInstances, filters, type Parameters, tagsOf } from './api.ts'
 import { retryOnOutage } from './outage.ts'
 import { machineProblems } from './preflight/account.ts'
-import { isOwnedBy, type Owner, ownerOf, tags } from './tags.ts'
+import { isOwnedBy, type Owner, ownerOf, tags } from './spec/tags.ts'
 
 /** The cluster's auto scaling groups, including the bastion's. */
 export async function scalingGroups(api: AwsApi, owner: Owner): Promise<Xml[]> {

@@ -3,7 +3,7 @@ import { apiRecord } from '../../spec/aws.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import type { AwsApi } from './api.ts'
 import { ownNetwork } from './observe.ts'
-import { ownerOf } from './tags.ts'
+import { ownerOf } from './spec/tags.ts'
 
 export interface HostedZone {
   id: string

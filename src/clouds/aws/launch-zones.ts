@@ -8,7 +8,7 @@ import type { AwsApi, Parameters } from './api.ts'
 import { machineSubnets } from './balancers.ts'
 import { findScalingGroup, rebalances, terminateInGroup, zonesOfGroup } from './groups.ts'
 import { retryOnOutage } from './outage.ts'
-import { ownerOf } from './tags.ts'
+import { ownerOf } from './spec/tags.ts'
 import { enabledZones } from './worker-zones.ts'
 
 /**

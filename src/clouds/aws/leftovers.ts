@@ -4,7 +4,7 @@ import { type AwsApi, AwsRefusedError, filters, tagsOf } from './api.ts'
 import { targetGroupsOfServices } from './balancers.ts'
 import { ownNetwork } from './observe.ts'
 import { isOutage } from './outage.ts'
-import { isCreatedByKubernetes, kubernetesClusterTag, type Owner } from './tags.ts'
+import { isCreatedByKubernetes, kubernetesClusterTag, type Owner } from './spec/tags.ts'
 
 /** A deleted load balancer keeps its network interfaces, and so its security group, for some minutes. */
 const deleteTimeoutMs = 5 * 60_000

@@ -5,7 +5,14 @@ import type { ClusterSpec, Role } from '../../spec/types.ts'
 import { type AwsApi, describeInstances, filters, machineOf, tagsOf, volumeOf } from './api.ts'
 import { balancersOf, endpointAmong } from './balancers.ts'
 import { launchTemplateOf, rebalances, scalingGroups, zonesOfGroup } from './groups.ts'
-import { isCreatedByKubernetes, isOwnedBy, kubernetesClusterTag, type Owner, ownerOf, tags } from './tags.ts'
+import {
+  isCreatedByKubernetes,
+  isOwnedBy,
+  kubernetesClusterTag,
+  type Owner,
+  ownerOf,
+  tags,
+} from './spec/tags.ts'
 import { readUserData } from './user-data.ts'
 
 /** Set by the EBS CSI driver. */

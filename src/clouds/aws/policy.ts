@@ -1,7 +1,7 @@
 import type { Partition } from '../../base/aws/endpoints.ts'
 import { operatorCalls } from './api.ts'
 import handlers from './handler-permissions.json' with { type: 'json' }
-import { tags } from './tags.ts'
+import { tags } from './spec/tags.ts'
 
 interface Statement {
   Sid: string

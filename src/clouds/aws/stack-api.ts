@@ -3,9 +3,9 @@ import { HoldfastError } from '../../base/errors.ts'
 import { until } from '../../base/until.ts'
 import { type AwsApi, AwsRefusedError, numbered, tagsOf } from './api.ts'
 import { retryOnOutage } from './outage.ts'
+import { isOwnedBy, type Owner, ownerTags } from './spec/tags.ts'
 import type { Template } from './stack/template.ts'
 import { stackName } from './steps.ts'
-import { isOwnedBy, type Owner, ownerTags } from './tags.ts'
 
 /** CloudFormation takes minutes. A stack that takes longer than this is stuck. */
 const stackTimeoutMs = 45 * 60_000

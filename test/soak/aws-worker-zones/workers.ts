@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect } from 'vitest'
-import { kubernetesClusterTag, ownerOf, tags } from '../../../src/clouds/aws/tags.ts'
+import { kubernetesClusterTag, ownerOf, tags } from '../../../src/clouds/aws/spec/tags.ts'
 import { terminatedBy } from '../../../src/core/plan/revert.ts'
 import type { Replacements } from '../../../src/core/plan/rolling-update.ts'
 import { actOn } from '../../../src/operations/cluster/act.ts'

@@ -1,5 +1,5 @@
 import type { Addon } from '../../../agent/addons/addon.ts'
-import { clusterId, ownerOf } from '../tags.ts'
+import { clusterId, ownerOf } from '../spec/tags.ts'
 import { account, type Container, onEveryMachine, onEveryMaster } from './objects.ts'
 
 const provisioner = 'ebs.csi.aws.com'

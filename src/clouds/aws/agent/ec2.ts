@@ -6,7 +6,7 @@ import { HoldfastError } from '../../../base/errors.ts'
 import { until } from '../../../base/until.ts'
 import { filters, machineOf, queryRequest, tagsOf, volumeOf } from '../api.ts'
 import { rawDiskLetters } from '../spec/groups.ts'
-import { isOwnedBy, type Owner, tags } from '../tags.ts'
+import { isOwnedBy, type Owner, tags } from '../spec/tags.ts'
 
 /** EC2 refused a request. `reason` is the EC2 error code, such as `VolumeInUse`. */
 export class Ec2Error extends HoldfastError {

@@ -5,7 +5,7 @@ import { isObject } from '../../../base/shape.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration } from '../../../spec/types.ts'
 import { type AwsApi, AwsRefusedError, describeInstances, filters, tagsOf } from '../api.ts'
-import { isOwnedBy, type Owner, ownerOf, tags } from '../tags.ts'
+import { isOwnedBy, type Owner, ownerOf, tags } from '../spec/tags.ts'
 import { type Demand, declaredMachines, type Machines, quotaDemands } from './quotas.ts'
 
 interface TypeFacts {

@@ -5,7 +5,7 @@ import type { ClusterSpec } from '../../../spec/types.ts'
 import type { AwsApi } from '../api.ts'
 import { balancersOf } from '../balancers.ts'
 import { type HostedZone, hostedZones, networksOf } from '../hosted-zone.ts'
-import { ownerOf, tags } from '../tags.ts'
+import { ownerOf, tags } from '../spec/tags.ts'
 
 const path = 'cluster.spec.dnsZone'
 const withoutRecord = 'set cluster.spec.aws.dns to none'

@@ -6,8 +6,8 @@ import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/
 import { type AwsApi, filters, numbered, orNothing, tagsOf } from '../api.ts'
 import { defaultNetwork } from '../defaults.ts'
 import { volumesOf } from '../observe.ts'
+import { kubernetesClusterTag, ownerOf } from '../spec/tags.ts'
 import type { ExistingVpc } from '../stack/template.ts'
-import { kubernetesClusterTag, ownerOf } from '../tags.ts'
 import { overlapProblems, type VpcRanges } from './ranges.ts'
 
 type Subnet = ExistingVpc['subnets'][number]

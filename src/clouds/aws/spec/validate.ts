@@ -3,6 +3,7 @@ import { awsZoneError, regionOf } from '../../../spec/aws-zones.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
 import { awsFieldProblems } from './fields.ts'
+import { clusterId, ownerOf } from './tags.ts'
 
 /** Older images do not have cgroup v2, which current kubelets require. */
 const oldestImageYear = 2022
@@ -47,14 +48,18 @@ function tagError(key: string, value: string): string | undefined {
  * The cloud controller manager reads the cluster's ID from its machine's tags, and exits if it finds two
  * (`findClusterIDs` in cloud-provider-aws).
  */
-function clusterTagProblems({ spec }: ClusterSpec): Problem[] {
-  if (!spec.addons.loadBalancer) return []
-  return Object.keys(spec.cloudLabels)
-    .filter((key) => key === 'KubernetesCluster' || key.startsWith('kubernetes.io/cluster/'))
-    .map((key) =>
+function clusterTagProblems(cluster: ClusterSpec): Problem[] {
+  if (!cluster.spec.addons.loadBalancer) return []
+  const ownId = clusterId(ownerOf(cluster))
+  return Object.entries(cluster.spec.cloudLabels)
+    .filter(([key, value]) => {
+      const id = key === 'KubernetesCluster' ? value : /^kubernetes\.io\/cluster\/(.*)/.exec(key)?.[1]
+      return id !== undefined && id !== ownId
+    })
+    .map(([key]) =>
       blocker(
         `cluster.spec.cloudLabels["${key}"]`,
-        `the tag "${key}" names a cluster, and the loadBalancer add-on cannot start on machines with a second cluster tag`,
+        `the tag "${key}" names another cluster, and the loadBalancer add-on cannot start on machines with a second cluster tag`,
         "Remove it. Holdfast adds this cluster's own tag.",
       ),
     )

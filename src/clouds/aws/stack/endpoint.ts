@@ -13,7 +13,7 @@ import { ports } from '../../../base/constants.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
 import { apiRecord } from '../../../spec/aws.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
-import { tags } from '../tags.ts'
+import { tags } from '../spec/tags.ts'
 
 interface EndpointOptions {
   cluster: string

@@ -24,7 +24,7 @@ import { defaultRootVolumeGib } from '../../../spec/aws.ts'
 import { type MixedInstancesPolicy, SPOT_STRATEGIES } from '../../../spec/types.ts'
 import { architectureOf, defaultImage, type MachineImage } from '../defaults.ts'
 import { rawDiskLetters } from '../spec/groups.ts'
-import { terminationHook } from '../tags.ts'
+import { terminationHook } from '../spec/tags.ts'
 
 /** If its agent does not respond, a machine is terminated after this timeout. */
 const leaveWithinSeconds = 90

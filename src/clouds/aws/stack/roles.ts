@@ -8,7 +8,7 @@ import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/
 import { backupPrefix } from '../../../state/backups/bucket.ts'
 import { grantsTo, type StoreOperation } from '../../../state/store/access.ts'
 import { architectureOf, machineTypesOf } from '../defaults.ts'
-import { kubernetesClusterTag, type Owner, ownerOf, ownerTags, tags } from '../tags.ts'
+import { kubernetesClusterTag, type Owner, ownerOf, ownerTags, tags } from '../spec/tags.ts'
 import { assetKey } from '../user-data.ts'
 import { addPermissions, allow, ownArn, tagged } from './statements.ts'
 

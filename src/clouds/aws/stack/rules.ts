@@ -5,7 +5,7 @@ import { ports } from '../../../base/constants.ts'
 import { hasBastion } from '../../../spec/aws.ts'
 import type { NetworkingKind } from '../../../spec/networking.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
-import { kubernetesClusterTag, ownerOf } from '../tags.ts'
+import { kubernetesClusterTag, ownerOf } from '../spec/tags.ts'
 
 /** Hosts that share a security group. */
 export type Side =

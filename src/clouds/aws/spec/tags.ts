@@ -1,4 +1,4 @@
-import type { ClusterSpec } from '../../spec/types.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
 
 /** Tags on a cluster's resources. Agents and commands use them to find machines and volumes. */
 export const tags = {
