@@ -169,7 +169,9 @@ export const lastingOutages = {
     ${rewrite('kube-apiserver', 's/^  containers:/ containers: [/')}; ${startOver('kube-apiserver')}`,
   ),
 
-  'a wrong etcd port': run(rewrite('kube-apiserver', 's/127.0.0.1:2379/127.0.0.1:2380/')),
+  'a wrong etcd port': run(
+    `${rewrite('kube-apiserver', 's/127.0.0.1:2379/127.0.0.1:2380/')}; ${startOver('kube-apiserver')}`,
+  ),
 
   'a wrong path in a flag': run(rewrite('kube-scheduler', '/--kubeconfig=/s/scheduler.conf/schedule.conf/')),
 
