@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { awsClient } from '../../../src/base/aws/client.ts'
 import { elementsAt, textAt } from '../../../src/base/aws/xml.ts'
@@ -8,6 +9,7 @@ import { deleteCluster } from '../../../src/operations/cluster/delete.ts'
 import { type Account, credentialsOf } from '../../aws-emulator/account.ts'
 import { type AdminCall, adminCall, taggedAs, tagParameters } from '../../aws-emulator/admin.ts'
 import type { InstanceFacts } from '../../aws-emulator/facts.ts'
+import { lagMs } from '../../aws-emulator/lists.ts'
 import { whyNoMoto } from '../../aws-emulator/moto.ts'
 import { beforeAllWithAccount, type Operator } from './operator.ts'
 import { declared } from './template.ts'
@@ -246,6 +248,8 @@ describe.skipIf(why)(`a master's role, for the add-ons' controllers${why ? ` (${
       ]
     }
     expect(await left()).not.toContainEqual([])
+    // EC2 does not list the newest volumes yet.
+    await sleep(lagMs)
 
     await deleteCluster({ ...operator.operation, deletesData: true }, name)
 
