@@ -218,10 +218,12 @@ async function mastersWithout(
   ))
     if (role !== 'master' && (await whyUnreachable(access, hosts, worker)) === undefined)
       return [...staying, worker]
+  const whys = await Promise.all(staying.map((one) => whyUnreachable(access, hosts, one)))
+  const survivor = staying[whys.indexOf(undefined)]
   throw new HoldfastError('host-needed', `${name} is a master, and no worker can replace it`, {
     remedy:
-      staying.length > 0
-        ? `Add one with \`holdfast host add ADDRESS\`, or convert back to one master first: \`holdfast host convert ${cluster} --masters ${staying[0]} --yes\`.`
+      survivor !== undefined
+        ? `Add one with \`holdfast host add ADDRESS\`, or convert back to one master first: \`holdfast host convert ${cluster} --masters ${survivor} --yes\`.`
         : 'Add another host first, with `holdfast host add ADDRESS`.',
   })
 }

@@ -127,8 +127,7 @@ describe.runIf(usesRealImages)('Calico under an adopted cluster', { timeout: 20 
     via = 'd'
     for (const { machine } of hosts('bc')) await killMachine(bed.home, machine)
 
-    // Calico's operator may be on a lost host, which it tolerates for ever.
-    await run(['recover', 'shop', `--gone=${names('bc')}`, '--yes', '--validation-timeout=0'])
+    await run(['recover', 'shop', `--gone=${names('bc')}`, '--yes'])
 
     await expectNetwork(site, 'recovered', names('ad'))
   })

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { hasCode, messageWithRemedy, succeeds } from '../../../base/errors.ts'
+import { hasCode, messageOf, messageWithRemedy, succeeds } from '../../../base/errors.ts'
 import { asStep, type Report, warn } from '../../../base/events.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { hostsAtOnce, mapLimit } from '../../../base/pool.ts'
@@ -12,6 +12,7 @@ import { planConversion } from '../../../core/plan/convert.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { revisionsPerGeneration } from '../../../core/quorum/records.ts'
 import { findNewerCopy } from '../../../core/quorum/recovery.ts'
+import { leaveLostNodes } from '../../../kube/drain/lost-nodes.ts'
 import type { EtcdMember } from '../../../kube/etcd/client.ts'
 import { viewEtcd } from '../../../kube/etcd/view.ts'
 import { setNodeAside } from '../../../kube/kubeadm/former-nodes.ts'
@@ -58,6 +59,8 @@ interface Rebuilding {
   absent: readonly SshHost[]
   /** The other reachable hosts, including spares. */
   workers: readonly SshHost[]
+  /** The hosts that the operator has named as gone, and that cannot be reached. */
+  lost: readonly string[]
   /** The only voter serves an almost empty cluster, so its quorum means nothing. */
   isGutted?: boolean
   /** Set if the members are systemd services. */
@@ -94,6 +97,7 @@ export async function rebuildOnHosts(
     decision.do === 'rebuild' ||
     copies.some(({ kind, generation }) => kind === 'member' && generation === newest)
   await startControlPlanes(rebuilding, survivors.filter(isCurrent))
+  if (rebuilding.lost.length > 0) await leaveLostHosts(rebuilding)
   await (rebuilding.external ? completeMembers : completeMasters)(rebuilding)
 }
 
@@ -299,6 +303,18 @@ const startControlPlanes = (rebuilding: Rebuilding, members: readonly Survivor[]
     await resume(masters, 'kube-controller-manager', 'kube-scheduler')
     const all = [...hosts, ...masters.filter(({ name }) => !hosts.some((host) => host.name === name))]
     await Promise.all(all.map((host) => context.agents.run(host, 'end-recovery')))
+  })
+
+/** A failure only warns, because the comparison of the applications shows whether it matters. */
+const leaveLostHosts = ({ context, report, lost }: Rebuilding): Promise<void> =>
+  asStep(report, 'leave', `Replace the pods that would stay on ${lost.join(', ')}`, async () => {
+    try {
+      const replaced = await leaveLostNodes(await context.api(), lost)
+      if (replaced.length > 0) report({ type: 'note', message: `Replaced ${replaced.join(', ')}` })
+    } catch (error) {
+      const remedy = '`holdfast host gone HOST --yes` frees all pods of a lost host.'
+      warn(report, `Pods that tolerate every taint may stay on a lost host: ${messageOf(error)}. ${remedy}`)
+    }
   })
 
 const completeMembers = ({ context, report }: Rebuilding): Promise<void> =>

@@ -226,6 +226,9 @@ export async function surveyHosts(
       await Promise.all(mounted.map(({ host }) => context.agents.run(host, 'check-room', { sizeBytes })))
     },
     async rebuild([main], dependencies) {
+      const answering = await reachableAmong(others)
+      const isUp = (name: string): boolean =>
+        [...present, ...holders, ...answering].some((host) => host.name === name)
       if (main)
         await rebuildOnHosts(
           {
@@ -237,7 +240,8 @@ export async function surveyHosts(
               away?.flatMap(({ host }) => host ?? []) ??
               context.masters.filter((host) => !isAmong(present, host) && !gone.includes(host.name)),
             external: external && { masters: external.masters, wasStopped: external.stopped.length > 0 },
-            workers: await reachableAmong(others.filter((host) => !isAmong(former.foreign, host))),
+            workers: answering.filter((host) => !isAmong(former.foreign, host)),
+            lost: gone.filter((name) => !isUp(name)),
           },
           main,
           dependencies,

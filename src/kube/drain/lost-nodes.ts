@@ -1,0 +1,75 @@
+import { untilClear } from '../../base/until.ts'
+import type { KubeApi } from '../api/api.ts'
+import { collect } from '../api/collect.ts'
+import { condition, type Node, type Pod } from '../api/objects.ts'
+import { nodePath } from '../kubeadm/nodes.ts'
+import { tolerationSeconds } from '../scheduling/filters.ts'
+import { replicaOf } from '../scheduling/replica.ts'
+import { controllerOf } from '../workloads/read.ts'
+import { nameOf, pathOf, toLeavingPod } from './pods.ts'
+
+/*
+ * Kubernetes never evicts a pod that tolerates every taint, as Calico's Typha and operator do. Deleting the Node would
+ * free them, but it also deletes PVCs and lets a StatefulSet run a pod twice, so only `host gone` does that.
+ */
+
+type Api = Pick<KubeApi, 'each' | 'tryGet' | 'patch' | 'delete'>
+
+export const replacedWithin = { timeoutMs: 60_000, everyMs: 500 }
+
+/** A pod with a PVC may tolerate a lost node so that its volume never has two writers. Pure. */
+function isStuck(pod: Pod): boolean {
+  const replica = replicaOf(pod, new Map())
+  const hasClaims = replica.claims.length > 0 || pod.spec?.volumes?.some(({ ephemeral }) => ephemeral)
+  return controllerOf(pod)?.kind === 'ReplicaSet' && !hasClaims && tolerationSeconds(replica) === Infinity
+}
+
+/** The controller of each pod that the scheduler has placed, or has found no room for. */
+const readPlaced = (api: Api): Promise<(string | undefined)[]> =>
+  collect(api, '/api/v1/pods', (pod: Pod) =>
+    pod.spec?.nodeName || condition(pod, 'PodScheduled') ? [controllerOf(pod)?.uid] : [],
+  )
+
+/**
+ * Replaces the stateless pods that would stay on these nodes for ever. Safe to rerun.
+ * @returns their names
+ * @throws Error if a replacement does not appear
+ */
+export async function leaveLostNodes(api: Api, names: readonly string[]): Promise<string[]> {
+  const nodes = (await Promise.all(names.map((name) => api.tryGet<Node>(nodePath(name))))).flatMap(
+    (node) => node ?? [],
+  )
+  const stuck = await collect(api, '/api/v1/pods', (pod: Pod) =>
+    names.includes(pod.spec?.nodeName ?? '') && isStuck(pod)
+      ? [{ ...toLeavingPod(pod), owner: controllerOf(pod)?.uid }]
+      : [],
+  )
+  const setRoom = (room: (node: Node) => unknown): Promise<unknown> =>
+    Promise.all(
+      nodes.map((node) =>
+        api.patch(`${nodePath(node.metadata?.name ?? '')}/status`, {
+          status: { allocatable: { pods: room(node) } },
+        }),
+      ),
+    )
+  try {
+    if (stuck.length === 0) return []
+    const before = await readPlaced(api)
+    // No taint keeps the replacements away, but a full node does.
+    await setRoom(() => '0')
+    // A budget cannot protect a pod that no longer runs, so this is not an eviction.
+    for (const pod of stuck) await api.delete(pathOf(pod), { preconditions: { uid: pod.uid } })
+    const missing = await untilClear(async () => {
+      const now = await readPlaced(api)
+      const count = (placed: typeof now, owner: string | undefined): number =>
+        placed.filter((one) => one === owner).length
+      const first = stuck.find(({ owner }) => count(now, owner) < count(before, owner))
+      return first && nameOf(first)
+    }, replacedWithin)
+    if (missing) throw new Error(`${missing} was deleted, but has no replacement yet`)
+    return stuck.map(nameOf)
+  } finally {
+    // A kubelet that returns would reject its own pods before it corrects this.
+    await setRoom(({ status }) => status?.capacity?.['pods'])
+  }
+}
