@@ -208,6 +208,14 @@ export async function surveyHosts(
       report,
       `The control plane on ${andList(unheld)} cannot be stopped. If it is running, restart it afterwards, because its caches have the old data.`,
     )
+  const named = others.filter((host) => gone.includes(host.name) && !isAmong(present, host))
+  const answering = await reachableAmong(named.filter((host) => !isAmong(context.masters, host)))
+  const lost = named.filter((host) => !isAmong(answering, host)).map(({ name }) => name)
+  if (lost.length > 0)
+    report({
+      type: 'note',
+      message: `Stateless pods that Kubernetes would never evict from ${andList(lost)} will be replaced.`,
+    })
   const damaged = found.find((copy) => decision.do === 'rebuild' && decision.from === copy && copy.unreadable)
   const source = sources.find(({ host }) => host.name === damaged?.where)?.host
   return {
@@ -226,9 +234,6 @@ export async function surveyHosts(
       await Promise.all(mounted.map(({ host }) => context.agents.run(host, 'check-room', { sizeBytes })))
     },
     async rebuild([main], dependencies) {
-      const answering = await reachableAmong(others)
-      const isUp = (name: string): boolean =>
-        [...present, ...holders, ...answering].some((host) => host.name === name)
       if (main)
         await rebuildOnHosts(
           {
@@ -236,12 +241,12 @@ export async function surveyHosts(
             report,
             survivors,
             isGutted,
+            lost,
             absent:
               away?.flatMap(({ host }) => host ?? []) ??
               context.masters.filter((host) => !isAmong(present, host) && !gone.includes(host.name)),
             external: external && { masters: external.masters, wasStopped: external.stopped.length > 0 },
-            workers: answering.filter((host) => !isAmong(former.foreign, host)),
-            lost: gone.filter((name) => !isUp(name)),
+            workers: await reachableAmong(others.filter((host) => !isAmong(former.foreign, host))),
           },
           main,
           dependencies,
