@@ -1,5 +1,6 @@
 import type { ClusterSpec } from '../spec/types.ts'
 import type { SettingsRecord } from '../state/store/settings.ts'
+import type { Gate } from './actions/gate.ts'
 import type { Identity, InstanceProvider } from './instance-provider.ts'
 import type { RememberingStore } from './remembering-store.ts'
 import type { WorkloadsExtras } from './workloads/context.ts'
@@ -25,6 +26,7 @@ export interface BootNetworkSetup {
 export interface AgentContext {
   /** The second process, which does everything that reads users' objects. The agent itself reads none. */
   workloads: Workloads
+  gate: Gate
   identity: Identity
   provider: InstanceProvider
   /** A single listing from the cloud. It is cheaper than `provider.machines`, but may omit a live machine. */

@@ -46,7 +46,7 @@ export interface Gate {
 export interface GateSettings {
   isDryRun(): Promise<boolean>
   /** Only masters have one. */
-  lock?: DisruptionLock | undefined
+  lock: DisruptionLock | undefined
 }
 
 interface GateDependencies {
@@ -142,15 +142,13 @@ function reporter({ recordEvent, reportWaiting }: GateDependencies) {
 /** It is in memory, so it works with a full disk, and a reboot empties it. */
 const attemptsFile = '/run/holdfast/attempts.json'
 
-/** The agent fills these in when it starts. */
-export const gateSettings: GateSettings = { isDryRun: async () => false }
-
-/** This process's gate. @action keep-files */
-export const gate: Gate = openGate(gateSettings, {
-  // Unlike `performance.now()`, it does not start over with the process.
-  nowMs: () => Number(process.hrtime.bigint() / 1_000_000n),
-  load: () => readIfThere(attemptsFile),
-  save: (text) => writeDurably(attemptsFile, text),
-  recordEvent,
-  reportWaiting,
-})
+/** The gate of this machine's agent, which opens only one. @action keep-files */
+export const openAgentGate = (settings: GateSettings): Gate =>
+  openGate(settings, {
+    // Unlike `performance.now()`, it does not start over with the process.
+    nowMs: () => Number(process.hrtime.bigint() / 1_000_000n),
+    load: () => readIfThere(attemptsFile),
+    save: (text) => writeDurably(attemptsFile, text),
+    recordEvent,
+    reportWaiting,
+  })

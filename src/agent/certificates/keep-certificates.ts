@@ -1,5 +1,5 @@
 import { type DatedCertificate, decideRenewal } from '../../core/repair/renewal.ts'
-import { type Gate, gate as ownGate } from '../actions/gate.ts'
+import type { Gate } from '../actions/gate.ts'
 
 const jumpMs = 60_000
 /** Time to correct a clock that has jumped. A host that was suspended looks the same, and its API may be down. */
@@ -14,7 +14,7 @@ const urgentDays = 7
  */
 export function certificateKeeper(
   { list, renew }: { list(): Promise<DatedCertificate[]>; renew(names: string[]): Promise<unknown> },
-  gate: Gate = ownGate,
+  gate: Gate,
 ): () => Promise<void> {
   let offsetMs = Date.now() - performance.now()
   let jumpedMs = Number.NEGATIVE_INFINITY

@@ -92,7 +92,11 @@ export const recentBackups = async (context: AgentContext): Promise<Backup[]> =>
   context.provider.backups.list(new Date(Date.now() - 2 * (await declaredIntervalMs(context))))
 
 /** The current cluster spec, for fields that apply to running machines. */
-export async function declaredNow({ store, identity, cluster }: AgentContext): Promise<ClusterSpec> {
+export async function declaredNow({
+  store,
+  identity,
+  cluster,
+}: Pick<AgentContext, 'store' | 'identity' | 'cluster'>): Promise<ClusterSpec> {
   const { key, stored } = await store.recall(keys.clusterSpec(identity.cluster))
   return stored ? parseStoredCluster(stored.value, key) : cluster
 }

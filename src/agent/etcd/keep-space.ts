@@ -1,7 +1,7 @@
 import type { EtcdClient } from '../../kube/etcd/client.ts'
 import { findWastedSpace, type LastAttempt } from '../../kube/etcd/space.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import { type Gate, gate as ownGate } from '../actions/gate.ts'
+import type { Gate } from '../actions/gate.ts'
 import { recordEvent } from '../events/record.ts'
 
 interface Limits {
@@ -15,7 +15,7 @@ interface Limits {
  */
 export function spaceKeeper(
   etcd: EtcdName,
-  gate: Gate = ownGate,
+  gate: Gate,
 ): (clients: readonly EtcdClient[], limits: Limits) => Promise<void> {
   const last: LastAttempt = {}
   const report = (what: string): void => recordEvent('EtcdDefragmented', `etcd ${etcd}: ${what}`)

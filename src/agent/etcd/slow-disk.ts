@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fasterVoter, isSlow, meanSyncMs, type Syncs } from '../../core/quorum/slow-disk.ts'
 import { type EtcdClient, etcdClient } from '../../kube/etcd/client.ts'
-import { gate, type Remedy } from '../actions/gate.ts'
+import type { Gate, Remedy } from '../actions/gate.ts'
 import { recordEvent } from '../events/record.ts'
 import { tick } from '../tick.ts'
 import { readEtcdClientPki } from './client-pki.ts'
@@ -13,15 +13,15 @@ const pollIntervalMs = 3_000
  * whose disk is much slower than another voter's transfers leadership. Never returns.
  * @param ownUrl the client URL of this master's `main` etcd member
  */
-export async function leaveSlowDisk(ownUrl: () => string): Promise<never> {
+export async function leaveSlowDisk(gate: Gate, ownUrl: () => string): Promise<never> {
   for (;;) {
     // Other parts of the agent handle a member that is down or restarting.
-    await watchWhileItLeads(ownUrl).catch(() => {})
+    await watchWhileItLeads(gate, ownUrl).catch(() => {})
     await sleep(pollIntervalMs)
   }
 }
 
-async function watchWhileItLeads(ownUrl: () => string): Promise<never> {
+async function watchWhileItLeads(gate: Gate, ownUrl: () => string): Promise<never> {
   const tls = await readEtcdClientPki()
   const own = etcdClient({ ...tls, endpoints: [ownUrl()] })
   const open = (url: string): EtcdClient =>

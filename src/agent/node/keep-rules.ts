@@ -5,7 +5,7 @@ import {
   renderReservedPorts,
   reservedPortsTable,
 } from '../../kube/network/reserved-ports.ts'
-import { type Gate, gate as ownGate } from '../actions/gate.ts'
+import type { Gate } from '../actions/gate.ts'
 import { ctr } from '../command.ts'
 import { print } from '../program.ts'
 import { keptTable, listRules } from './drift.ts'
@@ -20,7 +20,7 @@ const everyMs = 15_000
 export function kubeProxyKeeper(
   hasRules: () => Promise<boolean>,
   restart: () => Promise<void>,
-  gate: Gate = ownGate,
+  gate: Gate,
   prepare = async (): Promise<boolean> => true,
 ): () => Promise<void> {
   let had = false
@@ -66,9 +66,13 @@ async function restartKubeProxy(): Promise<void> {
 }
 
 /** @action keep-network */
-export function keepRules(reservations: () => Promise<Reservation[]>, intervalMs = everyMs): void {
+export function keepRules(
+  gate: Gate,
+  reservations: () => Promise<Reservation[]>,
+  intervalMs = everyMs,
+): void {
   const keepPorts = keptTable(reservedPortsTable)
-  const keepKubeProxy = kubeProxyKeeper(hasKubeProxyRules, restartKubeProxy, ownGate, () =>
+  const keepKubeProxy = kubeProxyKeeper(hasKubeProxyRules, restartKubeProxy, gate, () =>
     succeeds(ctr('version')),
   )
   const keep = () => reservations().then(renderReservedPorts).then(keepPorts).finally(keepKubeProxy)

@@ -6,7 +6,6 @@ import type { MasterFacts } from '../../kube/config/kubeadm-config.ts'
 import { parseTaint } from '../../kube/succession/user-settings.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { recreatedPart } from '../../state/store/heartbeats.ts'
-import { gate } from '../actions/gate.ts'
 import { command } from '../command.ts'
 import { type AgentContext, kubeletConf } from '../context.ts'
 import { nodeFacts } from '../facts.ts'
@@ -34,7 +33,7 @@ export interface OwnNode {
  * restore, this restarts kubelet. If the API would reject the Node, it reports why instead. Never returns.
  */
 export async function keepRegistered(
-  context: Pick<AgentContext, 'reportWaiting'>,
+  context: Pick<AgentContext, 'reportWaiting' | 'gate'>,
   node: OwnNode,
 ): Promise<never> {
   const startedMs = performance.now()
@@ -47,7 +46,10 @@ export async function keepRegistered(
     wasSeen ||= exists
     const isMissing =
       !exists && !isStopped('kubelet') && (wasSeen || performance.now() - startedMs >= graceMs)
-    await gate.attempt('register-node', isMissing ? { reason, prepare: node.prepare, act } : undefined)
+    await context.gate.attempt(
+      'register-node',
+      isMissing ? { reason, prepare: node.prepare, act } : undefined,
+    )
     if (isMissing) throw new Error(reason)
   })
 }

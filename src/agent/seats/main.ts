@@ -7,7 +7,7 @@ import { portsOfMaster } from '../../kube/network/reserved-ports.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { parseStoredCluster } from '../../state/store/declarations.ts'
 import { keys } from '../../state/store/keys.ts'
-import { gateSettings } from '../actions/gate.ts'
+import { openAgentGate } from '../actions/gate.ts'
 import { type AgentContext, type Extras, folders } from '../context.ts'
 import { declaredNow } from '../duties/keep-backups.ts'
 import { asCreated } from '../facts.ts'
@@ -32,7 +32,7 @@ import { cachingStore } from './caching-store.ts'
 import { handleIssueRequest } from './certificates/certificate-process.ts'
 import { runHeartbeat } from './heartbeat.ts'
 import { keepStopped } from './keep-stopped.ts'
-import { runMaster } from './master.ts'
+import { masterDisruptionLock, runMaster } from './master.ts'
 import { loadImages, loadMasterImages } from './node/images.ts'
 import { takeSettings } from './own-settings.ts'
 import { runWorker } from './worker.ts'
@@ -70,25 +70,26 @@ async function start(open: () => Promise<InstanceProvider>, extras: Extras): Pro
   }
   await untilRawDisksAreLinked(provider)
   const settings = await takeSettings({ identity, store, cluster, reportWaiting: reportAndWake })
+  const shared = { identity, provider, listUnconfirmedMachines: cloud.machines, store, cluster }
+  const gate = openAgentGate({
+    isDryRun: async () => (await declaredNow(shared)).spec.agents?.dryRun ?? false,
+    lock: identity.role === 'master' ? masterDisruptionLock(shared) : undefined,
+  })
   const context: AgentContext = {
-    workloads: superviseWorkloads({ identity, cluster, reportWaiting }),
-    identity,
-    provider,
-    listUnconfirmedMachines: cloud.machines,
-    store,
+    ...shared,
+    gate,
+    workloads: superviseWorkloads({ identity, cluster, reportWaiting }, gate),
     wake: cached.wake,
-    cluster,
     settings,
     reportWaiting: reportAndWake,
   }
-  gateSettings.isDryRun = async () => (await declaredNow(context)).spec.agents?.dryRun ?? false
   void watchFirstStart({ identity, reportWaiting })
   void loadImages(context)
   void loadMasterImages(context)
   keepNetwork(context, { routesServices: true, boot: await extras.bootNetwork?.() })
   const { role, address } = context.identity
   const reserved = role === 'master' ? portsOfMaster(ports.apiserver, true) : [ports.kubelet]
-  keepRules(async () => [{ addresses: [address, '127.0.0.1'], ports: reserved }])
+  keepRules(gate, async () => [{ addresses: [address, '127.0.0.1'], ports: reserved }])
   void keepStopped(context)
   collectGarbage()
   await closePodNetwork(context)

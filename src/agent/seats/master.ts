@@ -9,8 +9,7 @@ import { healthUrls } from '../../kube/config/health-urls.ts'
 import { clientUrl } from '../../kube/etcd/member-flags.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { ensureClusterPki, ensureSecretsKeys } from '../../state/pki/cluster-pki.ts'
-import { disruptionLock, disruptionTermMs } from '../actions/disruption-lock.ts'
-import { gateSettings } from '../actions/gate.ts'
+import { type DisruptionLock, disruptionLock, disruptionTermMs } from '../actions/disruption-lock.ts'
 import { certificateKeeper } from '../certificates/keep-certificates.ts'
 import { sleepUnlessInvalid } from '../certificates/served-expiry.ts'
 import { type AgentContext, adminConf } from '../context.ts'
@@ -70,14 +69,17 @@ const membershipTermMs = 30_000
 const secretsKeysEveryMs = 5 * 60_000
 const certificatesEveryMs = 5 * 60_000
 
+export const masterDisruptionLock = (context: Parameters<typeof agentLock>[0]): DisruptionLock =>
+  disruptionLock(agentLock(context, 'disruption', disruptionTermMs), () =>
+    isHealthy(healthUrls['kube-apiserver']),
+  )
+
 /** Boots and runs a master. Every part is retried until it succeeds, and keeps running in the background. */
 export async function runMaster(context: AgentContext, onSeat: (seat: string) => void): Promise<void> {
   const { seat } = context.identity
   if (seat === undefined) throw new HoldfastError('identity-missing', 'This master has no seat configured')
   onSeat(seat)
   const { cluster, machineId } = context.identity
-  const works = () => isHealthy(healthUrls['kube-apiserver'])
-  gateSettings.lock = disruptionLock(agentLock(context, 'disruption', disruptionTermMs), works)
   await publishEvents([
     toStore(() => context.provider.store(), cluster, machineId),
     toKubernetes(ownApi(adminConf), machineId),
@@ -105,7 +107,7 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
   void keepHosts(context, [main, events])
   void watchDisks(context)
   watchManifestCopies(context.reportWaiting)
-  void leaveSlowDisk(() => clientUrl(context.identity.cluster, 'main', seat))
+  void leaveSlowDisk(context.gate, () => clientUrl(context.identity.cluster, 'main', seat))
   void monitorMaster(context, seat)
 
   const prepare = async () =>
@@ -209,10 +211,13 @@ async function keepCertificates(context: AgentContext, etcdPki: EtcdPki): Promis
   const part = 'kubeadm’s certificates'
   const renew = (now: number) => renewCertificates((reason) => context.reportWaiting(part, reason), now)
   await keepTrying(context, part, async () => renew(await renewalTime(ignoringDates)), maxBackoffMs)
-  const keep = certificateKeeper({
-    list: async () => [...(await datedFiles('/etc/kubernetes')), ...(await etcdPki.list())],
-    renew: () => etcdPki.renew().then(() => renew(Date.now())),
-  })
+  const keep = certificateKeeper(
+    {
+      list: async () => [...(await datedFiles('/etc/kubernetes')), ...(await etcdPki.list())],
+      renew: () => etcdPki.renew().then(() => renew(Date.now())),
+    },
+    context.gate,
+  )
   return repeat(context, part, () => sleepUnlessInvalid(certificatesEveryMs, hasLostKubeletCertificate), keep)
 }
 

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { messageOf } from '../../base/errors.ts'
 import { readLines } from '../../base/system/http.ts'
 import { workloadsPart } from '../../state/store/heartbeats.ts'
-import { type Gate, gate as ownGate } from '../actions/gate.ts'
+import type { Gate } from '../actions/gate.ts'
 import { command } from '../command.ts'
 import { writeIfChanged } from '../files.ts'
 import type { WorkloadsContext } from './context.ts'
@@ -32,7 +32,6 @@ interface Supervision {
   socketPath: string
   pollIntervalMs: number
   now(): number
-  gate: Gate
 }
 
 const lossesValidMs = 30_000
@@ -53,13 +52,13 @@ const defaults: Supervision = {
   socketPath: workloadsSocket,
   pollIntervalMs: reportEveryMs,
   now: () => performance.now(),
-  gate: ownGate,
 }
 
 /** Gives the workloads process its orders, passes its reasons on to the heartbeat, and restarts it if it hangs. */
 export function superviseWorkloads(
   { identity, cluster, reportWaiting }: Pick<WorkloadsContext, 'identity' | 'cluster' | 'reportWaiting'>,
-  { control, socketPath, pollIntervalMs, now, gate }: Supervision = defaults,
+  gate: Gate,
+  { control, socketPath, pollIntervalMs, now }: Supervision = defaults,
 ): Workloads {
   let orders: Orders | undefined
   let peer: Socket | undefined

@@ -44,7 +44,9 @@ registerHooks({
       : next(url, context),
 })
 const { runEtcdMember } = await import(${source('agent/seats/etcd/member.ts')})
-const context = { provider: ${JSON.stringify(provider)}, reportWaiting() {}, wake() {} }
+const { openAgentGate } = await import(${source('agent/actions/gate.ts')})
+const gate = openAgentGate({ isDryRun: async () => false })
+const context = { gate, provider: ${JSON.stringify(provider)}, reportWaiting() {}, wake() {} }
 runEtcdMember({ etcd: 'main', context }, Promise.resolve())`)
 
   expect(found).toEqual({ restartedAfter })

@@ -105,12 +105,12 @@ async function cluster(networking = 'vxlan') {
       world.done.push(`${machineId} steps down`)
       ended.abort()
     }
+    const { gate } = testGate({ isDryRun: async () => world.isDryRun ?? false })
     const work = repairMachines(
-      { context, api: async () => api, signal: ended.signal, stepDown },
+      { context: { ...context, gate }, api: async () => api, signal: ended.signal, stepDown },
       {
         monotonicMs: () => world.monotonicMs,
         wallMs: () => world.wallMs,
-        gate: testGate({ isDryRun: async () => world.isDryRun ?? false }).gate,
         record: (reason, message) => {
           const at = new Date(world.wallMs).toISOString()
           world.events = withEvent(world.events, { at, reason, message, severity: 'warning' })

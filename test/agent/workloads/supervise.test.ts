@@ -28,12 +28,11 @@ function agent(name: string, start = async (): Promise<void> => {}) {
     start: () => start().finally(() => done.push('start')),
     kill: async () => void done.push('kill'),
   }
-  const workloads = superviseWorkloads(context, {
+  const workloads = superviseWorkloads(context, testGate({}, clock).gate, {
     control,
     socketPath,
     pollIntervalMs: 10,
     now: () => clock.ms,
-    gate: testGate({}, clock).gate,
   })
   return { workloads, said, done, clock, socketPath }
 }

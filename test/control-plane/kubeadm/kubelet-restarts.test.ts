@@ -15,6 +15,7 @@ test.runIf(isPossible).each([
 ])('kubelet %s', async (_, firstLog, meanwhile, isRestarted) => {
   const calls = await runOnEmptyHost(`import * as fs from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { openAgentGate } from ${source('agent/actions/gate.ts')}
 import { keepKubelet } from ${source('control-plane/kubeadm/agent/node/kubelet-restarts.ts')}
 import { writeDurably } from ${source('base/system/files.ts')}
 const manifest = '/etc/kubernetes/manifests/kube-scheduler.yaml'
@@ -25,11 +26,12 @@ await writeDurably('/usr/local/sbin/journalctl', '#!/bin/sh\\ncat /run/journal',
 process.stdout.write = () => true
 
 fs.writeFileSync('/run/journal', ${JSON.stringify(firstLog)})
-await keepKubelet(3_600_000)
+const gate = openAgentGate({ isDryRun: async () => false })
+await keepKubelet(gate, 3_600_000)
 fs.writeFileSync('/run/journal', 'later lines')
 ${meanwhile}
 await sleep(10)
-await keepKubelet(1)
+await keepKubelet(gate, 1)
 fs.writeSync(1, JSON.stringify(fs.readFileSync('/run/calls', 'utf8').split('\\n')))`)
 
   expect(calls.includes('restart')).toBe(isRestarted)

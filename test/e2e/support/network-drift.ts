@@ -2,6 +2,7 @@
  * Started by pod-network.test.ts in network and mount namespaces of its own: a local machine with one pod, which the real
  * CNI plugins connect. It fails unless the network returns to its first state after each fault.
  */
+
 import { deepStrictEqual } from 'node:assert'
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -9,6 +10,7 @@ import { networkInterfaces } from 'node:os'
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
+import { openAgentGate } from '../../../src/agent/actions/gate.ts'
 import { addressCondition } from '../../../src/agent/addons/load-balancer/addresses.ts'
 import { announceAddresses } from '../../../src/agent/addons/load-balancer/announce.ts'
 import { keepNetwork } from '../../../src/agent/node/keep-network.ts'
@@ -118,7 +120,11 @@ sh(`ip link add eth0 type veth peer name switch; ip link set switch up
   echo 'echo 0 >/proc/sys/net/bridge/bridge-nf-call-ip6tables' | tee ${bootScriptsFolder}/own | sh
   printf 'net.ipv4.tcp_retries2 = 7\nnet.ipv4.ip_local_reserved_ports = 3,1,2\n' >/etc/sysctl.d/99-zz-holdfast.conf`)
 keepNetwork(context, { routesServices: true, boot: networkIn(script), everyMs })
-keepRules(async () => [{ addresses: [network.address], ports: [10250] }], 2 * everyMs)
+keepRules(
+  openAgentGate({ isDryRun: async () => false }),
+  async () => [{ addresses: [network.address], ports: [10250] }],
+  2 * everyMs,
+)
 keepPodNetwork(context, () => new Map(nodes.map((node) => [node.metadata.name, node])), 2 * everyMs).nudge()
 enforceNetworkPolicies(context, api, 2 * everyMs)
 void announceAddresses(context, api)

@@ -1,5 +1,4 @@
 import { joinDuties, notApproved, repairDuty } from '../../../state/store/heartbeats.ts'
-import { gate } from '../../actions/gate.ts'
 import { forEach } from '../../controller.ts'
 import { declaredNow, keepBackups } from '../../duties/keep-backups.ts'
 import { smokeTestRunner, smokeTestTickMs } from '../../duties/periodic-smoke-test.ts'
@@ -102,8 +101,8 @@ export const duties: readonly ClusterDuty[] = [
       const operation = operationWatch(context, () => performance.now())
       for (;;) {
         await sleepUnlessAborted(pausesEveryMs, signal)
-        if (signal.aborted) return gate.notePause(undefined)
-        gate.notePause(await operation())
+        if (signal.aborted) return context.gate.notePause(undefined)
+        context.gate.notePause(await operation())
       }
     },
   },

@@ -5,7 +5,6 @@ import { decideMember, type MemberStep } from '../../../core/quorum/member.ts'
 import { EtcdError } from '../../../kube/etcd/errors.ts'
 import { podName } from '../../../kube/etcd/static-pod.ts'
 import { StoreConflictError, StoreUnavailableError } from '../../../state/store/store.ts'
-import { gate } from '../../actions/gate.ts'
 import { recordMemberStep } from '../../events/record.ts'
 import { isStopped } from '../../stopped.ts'
 import { tick } from '../../tick.ts'
@@ -141,7 +140,11 @@ async function limitRestarts(at: EtcdSeat, step: MemberStep, observed: ObservedM
   const act = async (): Promise<void> => {
     mayRestart = true
   }
-  await gate.attempt('restart-member', step.do === 'restart' ? { reason: cause, act } : undefined, at.etcd)
+  await at.context.gate.attempt(
+    'restart-member',
+    step.do === 'restart' ? { reason: cause, act } : undefined,
+    at.etcd,
+  )
   return step.do === 'restart' && !mayRestart ? { do: 'idle', reason: step.reason } : step
 }
 

@@ -55,7 +55,7 @@ export async function watchDisks({ identity, reportWaiting }: AgentContext): Pro
 /** While this master coordinates, it defragments etcd and reclaims space when a cluster has reached its quota. */
 export async function keepSpace(context: AgentContext, signal: AbortSignal): Promise<void> {
   const rest = (): Promise<void> => sleepUnlessAborted(pollIntervalMs, signal)
-  const keepers = ETCD_NAMES.map((etcd) => ({ etcd, keep: spaceKeeper(etcd) }))
+  const keepers = ETCD_NAMES.map((etcd) => ({ etcd, keep: spaceKeeper(etcd, context.gate) }))
   for (await rest(); !signal.aborted; await rest())
     for (const { etcd, keep } of keepers)
       await attempt(context, `space of etcd ${etcd}`, async () => {

@@ -6,7 +6,6 @@ import { admissionTimeoutMs } from '../../../kube/api/admission.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../../kube/api/api.ts'
 import { certificateInfo, firstCertificate, verifyPair } from '../../../state/pki/certificates.ts'
 import { newKubeletRequest, requestsPath } from '../../../state/pki/kubelet-request.ts'
-import { gate } from '../../actions/gate.ts'
 import { command } from '../../command.ts'
 import type { AgentContext } from '../../context.ts'
 import { readIfThere, writeDurably } from '../../files.ts'
@@ -30,9 +29,9 @@ export function rejoinWhenExpired(context: AgentContext): Promise<never> {
     const pem = (await readIfThere(kubeletPem)) ?? ''
     const isIntact = verifyPair(firstCertificate(pem), pem)
     if (isIntact && certificateInfo(firstCertificate(pem)).notAfter.getTime() > Date.now())
-      return gate.attempt('renew-kubelet', undefined)
+      return context.gate.attempt('renew-kubelet', undefined)
     let next = ''
-    await gate.attempt('renew-kubelet', {
+    await context.gate.attempt('renew-kubelet', {
       reason: isIntact ? 'it has expired' : 'it is missing',
       afterMs: isIntact ? 0 : lostMs,
       async prepare() {

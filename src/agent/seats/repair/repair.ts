@@ -15,7 +15,6 @@ import {
 import type { Node } from '../../../kube/api/objects.ts'
 import { keys } from '../../../state/store/keys.ts'
 import type { StateStore } from '../../../state/store/store.ts'
-import { type Gate, gate as ownGate } from '../../actions/gate.ts'
 import { recordEvent } from '../../events/record.ts'
 import { repairNotes } from '../../repair/notes.ts'
 import type { Observation, Term, Work } from '../duties/duty.ts'
@@ -32,7 +31,6 @@ interface RepairDependencies {
   wallMs(): number
   observeQuorum: typeof observeQuorum
   record: typeof recordEvent
-  gate: Gate
 }
 
 const defaults: RepairDependencies = {
@@ -40,7 +38,6 @@ const defaults: RepairDependencies = {
   wallMs: () => Date.now(),
   observeQuorum,
   record: recordEvent,
-  gate: ownGate,
 }
 
 type Action = Verdict & { do: Repair }
@@ -52,8 +49,7 @@ const isAction = (verdict: Verdict): verdict is Action => verdict.do === 'restar
  */
 export function repairMachines(term: Term, dependencies: RepairDependencies = defaults): Work {
   const { context, api, signal } = term
-  const { store, provider, identity } = context
-  const { gate } = dependencies
+  const { store, provider, identity, gate } = context
   const self = identity.machineId
   const notes = repairNotes(context, dependencies)
   const circumstances = circumstancesOf(term, dependencies.monotonicMs, dependencies.observeQuorum)

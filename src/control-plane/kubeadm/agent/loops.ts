@@ -1,7 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { gate } from '../../../agent/actions/gate.ts'
+import type { Gate } from '../../../agent/actions/gate.ts'
 import { certificateKeeper } from '../../../agent/certificates/keep-certificates.ts'
 import { sleepUnlessInvalid } from '../../../agent/certificates/served-expiry.ts'
+import type { AgentContext } from '../../../agent/context.ts'
 import { runInTransientUnit } from '../../../agent/duties/keep-backups.ts'
 import { smokeTestRunner, smokeTestTickMs } from '../../../agent/duties/periodic-smoke-test.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/client-pki.ts'
@@ -12,7 +13,6 @@ import { writeIfChanged } from '../../../agent/files.ts'
 import { ownApi } from '../../../agent/node/own-api.ts'
 import { reportWaiting, waiting } from '../../../agent/program.ts'
 import type { Pause, Task } from '../../../agent/scheduler.ts'
-import type { Workloads } from '../../../agent/workloads/supervise.ts'
 import { freeBytes } from '../../../base/system/files.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
 import { publishDiskSpace } from '../../../kube/etcd/space.ts'
@@ -57,11 +57,10 @@ const minuteMs = 60_000
 export function listLoops(
   settings: AgentSettings,
   role: Role,
-  cluster: ClusterSpec,
-  workloads: Workloads,
+  { cluster, workloads, gate }: Pick<AgentContext, 'cluster' | 'workloads' | 'gate'>,
 ): { loops: Loop[]; healer: Healer | undefined } {
   const [healing, catchUp] = [healingOf(cluster.spec), specFollower(settings)]
-  const pool = poolTasks(settings, cluster, catchUp)
+  const pool = poolTasks(settings, cluster, catchUp, gate)
   const [heals, hasKeys, isMaster] = [healing?.isEnabled, settings.role === 'master', role === 'master']
   const api = ownApi(inKubernetes('admin.conf'))
   // etcd has one leader at a time, so the leader's agent can manage the add-ons without a lock.
@@ -72,33 +71,33 @@ export function listLoops(
     // A VIP moves only after this loop has marked the apiserver as down.
     ['load balancer', cluster.spec.balancer ? 1_000 : 2_000, closeDeadSessions],
     ['redirect', 15_000, keepRedirect],
-    ['kubelet', 5_000, healing?.isEnabled && (() => keepKubelet(healing.afterMs / 2))],
+    ['kubelet', 5_000, healing?.isEnabled && (() => keepKubelet(gate, healing.afterMs / 2))],
     ['stopped components', 5_000, heals && stopPublisher(settings.node)],
     ['pauses', minuteMs, heals && (async () => gate.notePause(await ownPause()))],
-    ['API port', pool ? 800 : 60 * minuteMs, apiPortKeeper(pool?.isStray ?? (async () => false))],
+    ['API port', pool ? 800 : 60 * minuteMs, apiPortKeeper(gate, pool?.isStray ?? (async () => false))],
 
     [
       'certificates',
       () => sleepUnlessInvalid(minuteMs),
-      hasKeys && certificateKeeper({ list: datedCertificates, renew }),
+      hasKeys && certificateKeeper({ list: datedCertificates, renew }, gate),
     ],
-    ["kubelet's certificate", 5_000, hasKeys && (() => keepKubeletCertificate(settings.node))],
+    ["kubelet's certificate", 5_000, hasKeys && (() => keepKubeletCertificate(gate, settings.node))],
     ['etcd data', 2_000, hasKeys && keepEtcdManifest],
     ['cross-signed certificates', 2_000, hasKeys && keepCrossSigned],
     [catchUpPart, 10_000, !pool && settings.spec && (() => catchUpAlone(catchUp, settings))],
     ['power control', 5_000, pool?.controlPower],
-    ['fenced hosts', 15_000, isMaster && !pool && leaderRestorer()],
+    ['fenced hosts', 15_000, isMaster && !pool && leaderRestorer(gate)],
     [repairDuty, () => sleep(pool?.healer.pauseMs()), pool?.heal],
     ['role', 2_000, pool?.followRole],
 
     ['etcd disk', minuteMs, isMaster && !pool && rememberDisk],
     ['etcd tools', minuteMs, isMaster && keepEtcdTools],
     ['backups', minuteMs, isMaster && (() => backUpIfDue(cluster, pool?.healer)), minuteMs],
-    ['space of etcd', minuteMs, isMaster && leaderSpaceKeeper(settings.node, cluster), minuteMs],
+    ['space of etcd', minuteMs, isMaster && leaderSpaceKeeper(gate, settings.node, cluster), minuteMs],
     ['comparison', comparisonTickMs, isMaster && leaderComparer(), firstComparisonMs],
-    ['apiserver', probeEveryMs, isMaster && livenessKeeper()],
-    ['CoreDNS and kube-proxy', 10_000, isMaster && installedKeeper(api, isLeader)],
-    ['cluster-admin', 15_000, isMaster && (() => keepAdminRole(api))],
+    ['apiserver', probeEveryMs, isMaster && livenessKeeper(gate)],
+    ['CoreDNS and kube-proxy', 10_000, isMaster && installedKeeper(gate, api, isLeader)],
+    ['cluster-admin', 15_000, isMaster && (() => keepAdminRole(gate, api))],
     ['trial', smokeTestTickMs, isMaster && leaderSmokeTest(cluster)],
     ['add-ons', 5_000, isMaster && settings.hasAddons && coordinate],
   ]
@@ -127,8 +126,8 @@ async function rememberDisk(): Promise<void> {
   if (await isVoter()) await remember({ generation: (await readMemory())?.generation ?? 0 }, ownManifests())
 }
 
-function leaderSpaceKeeper(node: string, { spec }: ClusterSpec): () => Promise<void> {
-  const keep = spaceKeeper('main')
+function leaderSpaceKeeper(gate: Gate, node: string, { spec }: ClusterSpec): () => Promise<void> {
+  const keep = spaceKeeper('main', gate)
   return async () => {
     // Other parts report a member that is down.
     await ownMember()
@@ -141,8 +140,8 @@ function leaderSpaceKeeper(node: string, { spec }: ClusterSpec): () => Promise<v
   }
 }
 
-function leaderRestorer(): () => Promise<void> {
-  const dependencies = ownDependencies()
+function leaderRestorer(gate: Gate): () => Promise<void> {
+  const dependencies = ownDependencies(gate)
   return async () => ((await isLeader()) ? restoreFencedHosts(ownKeys, dependencies) : undefined)
 }
 

@@ -5,7 +5,7 @@ import {
   disruptionLock,
   disruptionTermMs,
 } from '../../../agent/actions/disruption-lock.ts'
-import { gateSettings } from '../../../agent/actions/gate.ts'
+import { openAgentGate } from '../../../agent/actions/gate.ts'
 import { command } from '../../../agent/command.ts'
 import { leaveSlowDisk } from '../../../agent/etcd/slow-disk.ts'
 import { publishEvents, toKubernetes } from '../../../agent/events/publish.ts'
@@ -54,17 +54,19 @@ export async function runResident(): Promise<void> {
 async function manageHost(settings: AgentSettings, cluster: ClusterSpec): Promise<void> {
   const [{ node, hasAddons }, role] = [settings, presentRole(settings)]
   const identity = identityOf({ ...settings, role }, cluster)
-  gateSettings.isDryRun = async () => cluster.spec.agents?.dryRun ?? false
-  gateSettings.lock = lockOf(node)
-  const workloads = superviseWorkloads({ identity, cluster, reportWaiting })
-  const context = { identity, cluster, reportWaiting, workloads }
+  const gate = openAgentGate({
+    isDryRun: async () => cluster.spec.agents?.dryRun ?? false,
+    lock: lockOf(node),
+  })
+  const workloads = superviseWorkloads({ identity, cluster, reportWaiting }, gate)
+  const context = { identity, cluster, reportWaiting, workloads, gate }
   const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
   print(`agent on ${node} (${role} in ${identity.cluster})`)
   // Pods that were running before the agent started must not lose their network.
   if (!existsSync(cniConfigFile) || !(await isActive('kubelet'))) await closePodNetwork(context)
 
   keepNetwork(context, { routesServices: hasPodNetwork })
-  keepRules(() => ownReservations(settings.address, cluster))
+  keepRules(gate, () => ownReservations(settings.address, cluster))
   if (hasPodNetwork || hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
   const ownNode = hostNode({ name: node, role, hasPlugin: !hasPodNetwork }, isVoter)
   // The presets for Cilium and Flannel use the pod CIDR, which the recreated Node keeps.
@@ -73,12 +75,12 @@ async function manageHost(settings: AgentSettings, cluster: ClusterSpec): Promis
   void keepRegistered(context, mayHaveOwnRanges ? reportingRecreation(context, ownNode, reboot) : ownNode)
   void publishHostReport({ ...settings, role })
   await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), node)])
-  const { loops, healer } = listLoops(settings, role, cluster, workloads)
+  const { loops, healer } = listLoops(settings, role, context)
   if (settings.role === 'master') void monitorHost(settings, role, cluster, healer)
   for (const [part, pause, task, firstMs = 0] of loops)
     if (task) void sleep(firstMs).then(() => repeat(context, part, pause, task))
   if (role === 'master') {
-    void leaveSlowDisk(ownUrl)
+    void leaveSlowDisk(gate, ownUrl)
     watchManifestCopies(reportWaiting)
   } else void keepExpiryLabel(inKubernetes('kubelet.conf'), node)
 }

@@ -7,7 +7,7 @@ import { switchPower } from '../../fencing/fence-agent.ts'
 import { listPowerNodes, type PowerNode, readPowerNode } from '../../fencing/nodes.ts'
 import { powerKey, powerRecordFormat } from '../../fencing/record.ts'
 import type { AgentSettings } from '../../host/settings.ts'
-import { changeTaint, ownDependencies, type PowerDependencies } from './fencing.ts'
+import { changeTaint, type PowerDependencies } from './fencing.ts'
 
 /**
  * Reverts half-finished fencing when there is no leader to continue it. A master that Holdfast powered off may be the
@@ -20,7 +20,7 @@ import { changeTaint, ownDependencies, type PowerDependencies } from './fencing.
 export function powerUndoer(
   { node, pool = [] }: AgentSettings,
   etcd: Pick<EtcdClient, 'get'>,
-  dependencies: PowerDependencies = ownDependencies(),
+  dependencies: PowerDependencies,
 ): (isLeaderless: boolean) => Promise<HealingNote[]> {
   const { host, api, controls, nowMs, recordEvent } = dependencies
   let last = { atMs: nowMs(), notes: [] as HealingNote[] }
@@ -77,7 +77,7 @@ async function restoreReporting(
  */
 export async function restoreFencedHosts(
   etcd: Pick<EtcdClient, 'get'>,
-  dependencies: PowerDependencies = ownDependencies(),
+  dependencies: PowerDependencies,
 ): Promise<void> {
   // Other parts report an etcd member or an apiserver that is down.
   const stored = await etcd.get(powerKey).catch(() => undefined)

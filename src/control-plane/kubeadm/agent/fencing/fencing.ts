@@ -1,4 +1,4 @@
-import { type Gate, gate } from '../../../../agent/actions/gate.ts'
+import type { Gate } from '../../../../agent/actions/gate.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
 import { ownApi } from '../../../../agent/node/own-api.ts'
 import { sha256Of } from '../../../../base/digest.ts'
@@ -41,7 +41,7 @@ export interface PowerDependencies extends FenceDependencies {
   permits: Gate['permits']
 }
 
-export const ownDependencies = (): PowerDependencies => ({
+export const ownDependencies = (gate: Gate): PowerDependencies => ({
   host: localHost(),
   api: ownApi(inKubernetes('admin.conf')),
   controls: ownControls,
@@ -59,7 +59,7 @@ export const ownDependencies = (): PowerDependencies => ({
 export function powerKeeper(
   settings: AgentSettings,
   etcd: Pick<EtcdClient, 'get' | 'putIfRevision'>,
-  dependencies = ownDependencies(),
+  dependencies: PowerDependencies,
 ): (leadership: Leadership | undefined) => Promise<HealingNote[]> {
   const healing = healingOf(clusterIn(settings).spec)
   const calls = fenceCalls(dependencies)

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { gate } from '../../../../agent/actions/gate.ts'
+import type { Gate } from '../../../../agent/actions/gate.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
 import { keptTable } from '../../../../agent/node/drift.ts'
 import { apiPortIn, hostIn, type Manifests, ownApiserverUrl } from '../../../../kube/kubeadm/static-pod.ts'
@@ -31,7 +31,7 @@ function renderClosed(manifests: Manifests, hasSocketMatch: boolean): string {
  * The apiserver keeps running, because an administrator may need it.
  * @returns one round, which throws while the port is closed
  */
-export function apiPortKeeper(isStray: () => Promise<boolean>): () => Promise<void> {
+export function apiPortKeeper(gate: Gate, isStray: () => Promise<boolean>): () => Promise<void> {
   const keep = keptTable(strayTable)
   /** Undefined at first, because an earlier agent may have closed it. */
   let isClosed: boolean | undefined

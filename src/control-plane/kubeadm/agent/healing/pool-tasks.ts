@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { Gate } from '../../../../agent/actions/gate.ts'
 import { command } from '../../../../agent/command.ts'
 import { reportWaiting } from '../../../../agent/program.ts'
 import { healingNotes } from '../../../../agent/repair/notes.ts'
@@ -9,7 +10,7 @@ import { mastersAmong } from '../../../../spec/host-roles.ts'
 import type { ClusterSpec, Role } from '../../../../spec/types.ts'
 import { agentUnit, manifestPlaces, spareManifests } from '../../host/paths.ts'
 import type { AgentSettings } from '../../host/settings.ts'
-import { powerKeeper } from '../fencing/fencing.ts'
+import { ownDependencies, powerKeeper } from '../fencing/fencing.ts'
 import { powerUndoer } from '../fencing/fencing-undo.ts'
 import { readMemory } from '../master/data-disk.ts'
 import { ownKeys } from '../master/etcd.ts'
@@ -37,6 +38,7 @@ export function poolTasks(
   settings: AgentSettings,
   { spec }: ClusterSpec,
   catchUp: CatchUp,
+  gate: Gate,
 ): PoolTasks | undefined {
   const { node: self, pool = [] } = settings
   const healing = healingOf(spec)
@@ -45,10 +47,14 @@ export function poolTasks(
   const zone = hosts.find(({ name }) => name === self)?.zone
   const own = healer(
     { ...healing, self, pool, masters: mastersAmong(hosts).length },
-    { ...thisHost(self, pool, zone), catchUp },
+    { ...thisHost(gate, self, pool, zone), catchUp },
   )
   const [show, role] = [healingNotes(reportWaiting), presentRole(settings)]
-  const [keepPower, undoPower] = [powerKeeper(settings, ownKeys), powerUndoer(settings, ownKeys)]
+  const power = ownDependencies(gate)
+  const [keepPower, undoPower] = [
+    powerKeeper(settings, ownKeys, power),
+    powerUndoer(settings, ownKeys, power),
+  ]
   let powerNotes: HealingNote[] = []
   async function controlPower(): Promise<void> {
     try {

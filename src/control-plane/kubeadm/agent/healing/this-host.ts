@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
-import { gate } from '../../../../agent/actions/gate.ts'
+import type { Gate } from '../../../../agent/actions/gate.ts'
 import { runInTransientUnit } from '../../../../agent/duties/keep-backups.ts'
 import { readEtcdClientPki } from '../../../../agent/etcd/client-pki.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
@@ -30,6 +30,7 @@ const etcdPorts = [ports.etcd.main.client, ports.etcd.main.peer]
 
 /** The healer's access to the host that it runs on. @param zone the declared zone */
 export function thisHost(
+  gate: Gate,
   self: string,
   pool: readonly PoolAddress[],
   zone: string | undefined,

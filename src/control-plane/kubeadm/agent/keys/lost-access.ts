@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { gate } from '../../../../agent/actions/gate.ts'
+import type { Gate } from '../../../../agent/actions/gate.ts'
 import { command } from '../../../../agent/command.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
 import { clusterAdmin } from '../../../../agent/installed/access.ts'
@@ -37,7 +37,7 @@ const hasLostCertificate = (): boolean =>
   existsSync(kubeletPaths.config) &&
   !!textOf(kubeletPaths.kubeconfig)?.includes(kubeletPaths.client)
 
-export async function keepKubeletCertificate(node: string): Promise<void> {
+export async function keepKubeletCertificate(gate: Gate, node: string): Promise<void> {
   const ca = hasLostCertificate() && (await isKubeletCrashing()) && !(await ownPause()) && ownAuthority()
   if (!ca) return gate.attempt('renew-kubelet', undefined)
   const reason = `${kubeletPaths.client} is missing`
@@ -55,7 +55,7 @@ export async function keepKubeletCertificate(node: string): Promise<void> {
  * Does at once what the next start of an apiserver would do. A deleted binding stays deleted, because that is how
  * kubeadm's administrators revoke a leaked admin.conf.
  */
-export async function keepAdminRole(api: () => Promise<KubeApi>): Promise<void> {
+export async function keepAdminRole(gate: Gate, api: () => Promise<KubeApi>): Promise<void> {
   // A refusal also names the role that a binding lacks.
   const isMissing = await (await api()).get(pathOf(clusterAdmin)).then(
     () => false,

@@ -1,4 +1,4 @@
-import { type Gate, gate as ownGate } from '../../../../agent/actions/gate.ts'
+import type { Gate } from '../../../../agent/actions/gate.ts'
 import { startKeeper } from '../../../../agent/installed/keeper.ts'
 import type { Component } from '../../../../agent/installed/manifest.ts'
 import { print, reportWaiting } from '../../../../agent/program.ts'
@@ -12,11 +12,12 @@ import { readInstalled } from '../../host/installed.ts'
  * cannot undo a manual `kubeadm upgrade`. It also spreads the CoreDNS pods across nodes.
  */
 export function installedKeeper(
+  gate: Gate,
   api: () => Promise<KubeApi>,
   isLeader: () => Promise<boolean>,
 ): () => Promise<void> {
   let running: { text: string; stop: AbortController } | undefined
-  const spreadDns = dnsSpreader()
+  const spreadDns = dnsSpreader(gate)
   function keep(components: readonly Component[]): void {
     const text = JSON.stringify(components)
     if (text === running?.text) return
@@ -40,9 +41,7 @@ export function installedKeeper(
  * @returns a check that evicts one pod if all share a node. It tries once per node count, because an administrator may
  * have pinned them.
  */
-export function dnsSpreader(
-  gate: Gate = ownGate,
-): (api: Pick<KubeApi, 'list' | 'each' | 'create'>) => Promise<void> {
+export function dnsSpreader(gate: Gate): (api: Pick<KubeApi, 'list' | 'each' | 'create'>) => Promise<void> {
   let triedWithNodes = 1
   return async (api) => {
     const { items } = await api.list<Pod>(`${dnsPodsPath}&resourceVersion=0`)

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { gate, type Remedy } from '../../../../agent/actions/gate.ts'
+import type { Gate, Remedy } from '../../../../agent/actions/gate.ts'
 import { command } from '../../../../agent/command.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
 import { sha256Of } from '../../../../base/digest.ts'
@@ -44,7 +44,7 @@ export const listensOnLoopback = (sockets: string, pid: number): boolean =>
     )
 
 /** Kills an apiserver that stays unhealthy, so that kubelet restarts it. */
-export function livenessKeeper(): () => Promise<void> {
+export function livenessKeeper(gate: Gate): () => Promise<void> {
   let last: { pid?: number | undefined; hasStarted: boolean } = { hasStarted: false }
 
   async function findRemedy(): Promise<Remedy | undefined> {

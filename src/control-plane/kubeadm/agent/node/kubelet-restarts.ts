@@ -1,5 +1,5 @@
 import { existsSync, statSync } from 'node:fs'
-import { gate } from '../../../../agent/actions/gate.ts'
+import type { Gate } from '../../../../agent/actions/gate.ts'
 import { command } from '../../../../agent/command.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
 import { isHealthy } from '../../../../agent/node/own-health.ts'
@@ -66,7 +66,7 @@ async function canRestartHelp(): Promise<boolean> {
 }
 
 /** @param afterMs half of the time until a failover, which the first restart may still prevent */
-export async function keepKubelet(afterMs: number): Promise<void> {
+export async function keepKubelet(gate: Gate, afterMs: number): Promise<void> {
   const reason = (await kubeletProblem()) ?? (await missedComponent())
   async function act(): Promise<void> {
     rejected.clear()
