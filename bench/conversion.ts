@@ -29,7 +29,7 @@ export const withConvertedCluster = <T>(
   withHosts(bench, 3, async (hosts, { holdfast, cluster }) => {
     await kubeadmCluster(hosts)
     const login = [`root@${hosts[0]?.address}`, `--identity=${hosts[0]?.ssh.identityFile}`]
-    await holdfast(['adopt', ...login, `--name=${cluster}`, '--accept-new-host-keys'])
+    await holdfast(['host', 'adopt', ...login, `--name=${cluster}`, '--accept-new-host-keys'])
     await quietDisk()
     const masters = `--masters=${hosts.map(({ name }) => name).join()}`
     const { seconds, stderr } = await holdfast(['host', 'convert', cluster, masters, '--yes'])

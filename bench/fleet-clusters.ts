@@ -45,16 +45,16 @@ export async function createFleet(bench: Bench): Promise<void> {
 }
 
 export async function deleteFleet(bench: Bench): Promise<void> {
-  await bench.holdfast(['delete', 'fleet', fleetName, '--yes'], { mayFail: true })
+  await bench.holdfast(['fleet', 'delete', fleetName, '--yes'], { mayFail: true })
   for (const cluster of [hub, east, west])
     await bench.holdfast(['delete', 'cluster', cluster, '--yes', '--delete-data'], { mayFail: true })
 }
 
 export const untilWorking = (bench: Bench): Promise<unknown> =>
-  bench.holdfast(['validate', 'fleet', fleetName, '--wait', '5m'])
+  bench.holdfast(['fleet', 'validate', fleetName, '--wait', '5m'])
 
 export const appsOf = async (bench: Bench): Promise<AppStatus[]> =>
-  JSON.parse((await bench.holdfast(['get', 'apps', '--fleet', fleetName, '-o', 'json'])).stdout)
+  JSON.parse((await bench.holdfast(['fleet', 'apps', '--fleet', fleetName, '-o', 'json'])).stdout)
 
 async function declareMasters(bench: Bench, cluster: string, size: number): Promise<void> {
   const { stdout } = await bench.holdfast(['get', 'instancegroups', '--name', cluster, '-o', 'json'])

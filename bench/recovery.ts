@@ -114,7 +114,7 @@ async function backUp(bench: Bench): Promise<{ share: number; delayMs: number; i
   await sleep(restMs)
   const before = [performance.now(), processorSeconds()] as const
   const since = performance.timeOrigin + before[0]
-  const { stdout } = await bench.holdfast(['etcd', 'backup', 'now', bench.cluster, '--output', 'json'])
+  const { stdout } = await bench.holdfast(['backup', 'create', bench.cluster, '--output', 'json'])
   const after = [performance.now(), processorSeconds()] as const
   const { records } = await load.stop()
   const idle = (before[1] - began[1]) / (before[0] - began[0])

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import type { CliCommand } from '../../src/cli/command.ts'
 import { createCli } from '../../src/cli/context.ts'
 import type { Io } from '../../src/cli/io.ts'
-import { buildProgram, hiddenAliases } from '../../src/cli/program.ts'
+import { buildProgram } from '../../src/cli/program.ts'
 import { code, fenced, page, table } from './markdown.ts'
 
 const introduction = `# Commands
@@ -19,6 +19,7 @@ also specify the cluster there. If you have only one cluster, you can omit the n
 \`kubectl\` reads \`--cluster\` and \`--state\` only before its first argument, and also takes the cluster's name in the kubeconfig, such as
 \`holdfast-try\`.
 
+- \`--name\` is the same as \`--cluster\`, as in kops.
 - \`--state URL\` selects the state store: a directory (\`file:///some/path\`) or a bucket (\`s3://bucket/prefix\`).
 - \`-o table|json|yaml\` selects the output format of [every command that lists or checks something](json.md). With \`-o json\`, errors are JSON too.
 - Durations look like \`90s\`, \`2m30s\` or \`1h\`.
@@ -54,7 +55,6 @@ export function commandsPage(): string {
     heading.replace(/:$/, ''),
     some.map((command) => `[${code(command.name())}](#${command.name()})`).join(', '),
   ])
-  const spellings = Object.entries(hiddenAliases).map(([older, current]) => [code(older), code(current)])
   const shared = sharedOptions(commands.flatMap(withSubcommands))
   return page([
     introduction,
@@ -64,13 +64,10 @@ export function commandsPage(): string {
     'Each command lists which of these it accepts.',
     optionTable(shared),
     ...commands.flatMap((command) => sections(command, shared)),
-    '## Older spellings',
-    'These keep working, with the same options, JSON and exit codes. The help does not list them.',
-    table(['Older', 'Current'], [['`--name`, as in kops', '`--cluster`'], ...spellings]),
   ])
 }
 
-/** Without hidden aliases, and without the `help` that commander adds to every group. */
+/** Without the `help` that commander adds to every group. */
 const listedBelow = (command: Command): CliCommand[] =>
   command
     .createHelp()

@@ -1,13 +1,10 @@
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { type Cli, type CommonOptions, givenTwice } from './context.ts'
 
-type Action = (options: CommonOptions, ...words: unknown[]) => unknown
-
 /** A commander command with the options, help and handling that all Holdfast commands share. */
 export class CliCommand extends Command {
   readonly cli: Cli
   #examples = ''
-  #action: Action | undefined
 
   constructor(cli: Cli, name?: string) {
     super(name)
@@ -27,8 +24,8 @@ export class CliCommand extends Command {
    * Adds a command that has no options yet, such as one that only holds subcommands.
    * @param examples appended to the help. Default: this command's.
    */
-  group(usage: string, description: string, examples = this.#examples, hidden = false): CliCommand {
-    const command = this.command(usage, { hidden }).description(description)
+  group(usage: string, description: string, examples = this.#examples): CliCommand {
+    const command = this.command(usage).description(description)
     command.#examples = examples
     return command.addHelpText('after', examples)
   }
@@ -76,7 +73,6 @@ export class CliCommand extends Command {
   run<Options extends CommonOptions, Words extends unknown[]>(
     action: (options: Options, ...words: Words) => unknown,
   ): this {
-    this.#action = action as unknown as Action
     return this.action(async () => {
       this.cli.command = levelsOf(this)
         .slice(1)
@@ -94,20 +90,6 @@ export class CliCommand extends Command {
     return this.run(async (options: Options, argument: string) =>
       action(await this.cli.clusterName(takesName ? argument : undefined, options), options, argument),
     )
-  }
-
-  /** Registers `target` under another path below this command, hidden from the help. */
-  addHiddenAlias([word = '', ...rest]: readonly string[], target: CliCommand, hidden = true): void {
-    const [name = '', ...aliases] = word.split('|')
-    const existing = this.commands.find((one) => one.name() === name) as CliCommand | undefined
-    const command = existing ?? this.group(name, target.description(), target.#examples, hidden)
-    if (rest.length > 0) {
-      command.addHiddenAlias(rest, target, existing !== undefined)
-      return
-    }
-    for (const argument of target.registeredArguments) command.addArgument(argument)
-    for (const option of target.options) command.addOption(option)
-    if (target.#action) command.aliases(aliases).run(target.#action)
   }
 }
 

@@ -47,7 +47,7 @@ function nextArgument({ command, operands, passedOn }: Position): Argument | und
 const beginning = (current: string, found: Candidate[]): Candidate[] =>
   found === fileNames ? found : found.filter(({ word }) => word.startsWith(current))
 
-/** Suggests aliases and hidden commands only if no name matches, to avoid offering both `clusters` and `cluster`. */
+/** Suggests aliases only if no name matches, to avoid offering both `clusters` and `cluster`. */
 function verbs(parent: Command, current: string): Candidate[] {
   const matches = (commands: readonly Command[], wordsOf: (command: Command) => string[]): Candidate[] =>
     beginning(

@@ -117,22 +117,6 @@ Choose the command by what happened:
   The cluster runs, but all of it must go back       holdfast etcd restore
   The whole cluster is lost                          holdfast restore`
 
-/** Older spellings, and the commands that they run. They work forever, but the help does not list them. */
-export const hiddenAliases: Record<string, string> = {
-  'adopt|connect': 'host adopt',
-  convert: 'host convert',
-  release: 'host release',
-  'etcd backup now': 'backup create',
-  'etcd backups': 'backup list',
-  'create fleet': 'fleet create',
-  'update fleet': 'fleet update',
-  'upgrade fleet': 'fleet upgrade',
-  'validate fleet': 'fleet validate',
-  'delete fleet': 'fleet delete',
-  'get fleets|fleet': 'fleet list',
-  'get apps': 'fleet apps',
-}
-
 const examples = `
 Choose a cluster with --cluster NAME, or as an argument where a command shows [NAME].
 If you have only one cluster, you can usually omit it.
@@ -181,7 +165,5 @@ export function buildProgram(cli: Cli): Command {
     command.summary(command.description()).description(`${command.description()} ${note}`)
   }
   for (const words of restoring) find(words).addHelpText('after', whichRestore)
-  for (const [alias, words] of Object.entries(hiddenAliases))
-    program.addHiddenAlias(alias.split(' '), find(words))
   return program
 }

@@ -95,6 +95,7 @@ function usageError(error: CommanderError, position: Position): HoldfastError {
     first.charAt(0).toUpperCase() + first.slice(1),
     [],
     remedyForOtherTool(error, position) ||
+      suggestGroup(error, position) ||
       suggestion ||
       suggestOneTime(error, position) ||
       suggestSubcommand(error, position) ||
@@ -111,6 +112,18 @@ function remedyForOtherTool(
   const isUnknown = option !== undefined || /^commander\.(unknownCommand|excessArguments)$/.test(code)
   const ofCommand = isUnknown && command.commands.length > 0 ? insteadOf([...path, ...operands]) : undefined
   return ofCommand ?? (option && insteadOfOption(path, option))
+}
+
+/** Suggests `host adopt` for `adopt`, and `fleet update` for `update fleet`. */
+function suggestGroup({ code }: CommanderError, { command, path, operands }: Position): string | undefined {
+  if (!/^commander\.(unknownCommand|excessArguments)$/.test(code) || path.length > 1) return undefined
+  const [verb, noun] = [...path, ...operands]
+  const groups = (command.parent ?? command).commands.filter(
+    (group) =>
+      (path.length === 0 || group.name() === noun) && group.commands.some((one) => one.name() === verb),
+  )
+  const meant = groups.map((group) => `\`holdfast ${group.name()} ${verb}\``)
+  return meant.length > 0 ? `Did you mean ${meant.join(' or ')}?` : undefined
 }
 
 /** The shell splits an unquoted `2026-12-30 14:05` or `2h ago`. */

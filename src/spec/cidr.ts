@@ -24,15 +24,23 @@ export function parseCidr(text: string): CidrResult {
     }
   if (!/^(\d|[12]\d|3[0-2])$/.test(length))
     return { error: `"${text}" has the prefix length "${length}"; it must be 0 to 32`, remedy: example }
-  const prefix = Number(length)
-  const size = 2 ** (32 - prefix)
-  const first = Math.floor(ip / size) * size
+  const range = rangeOf(text)
+  const { first, prefix } = range
   if (first !== ip)
     return {
       error: `${text} has host bits set beyond its /${prefix} prefix`,
       remedy: `Use ${formatIpv4(first)}/${prefix}.`,
     }
-  return { range: { first, last: first + size - 1, prefix } }
+  return { range }
+}
+
+/** The network of a CIDR, or of a host's own address such as `10.0.0.5/24`. Anything else gives NaN, which overlaps nothing. */
+export function rangeOf(cidr: string): Range {
+  const [address = '', length = '32'] = cidr.split('/')
+  const prefix = Number(length)
+  const size = 2 ** (32 - prefix)
+  const first = Math.floor((parseIpv4(address) ?? Number.NaN) / size) * size
+  return { first, last: first + size - 1, prefix }
 }
 
 /** Returns an unsigned number, or undefined if the text is not a dotted IPv4 address. */
@@ -47,12 +55,8 @@ export const formatIpv4 = (address: number): string =>
   [24, 16, 8, 0].map((shift) => Math.floor(address / 2 ** shift) % 256).join('.')
 
 /** Whether an address is in the network of a host's own address, such as `10.0.0.5/24`. */
-export function sharesNetwork(address: string, own: string): boolean {
-  const [other = '', prefix] = own.split('/')
-  const [a, b] = [parseIpv4(address), parseIpv4(other)]
-  const size = 2 ** (32 - Number(prefix))
-  return a !== undefined && b !== undefined && Math.floor(a / size) === Math.floor(b / size)
-}
+export const sharesNetwork = (address: string, own: string): boolean =>
+  own.includes('/') && overlaps(address, own)
 
 /** False unless both are IPv4. */
 export function isInRange(address: string, range: string): boolean {
@@ -61,6 +65,8 @@ export function isInRange(address: string, range: string): boolean {
 }
 
 export const overlap = (a: Range, b: Range): boolean => a.first <= b.last && b.first <= a.last
+
+export const overlaps = (one: string, other: string): boolean => overlap(rangeOf(one), rangeOf(other))
 
 /** The end of the machine CIDR is reserved for LoadBalancer Services: 32 addresses, or a quarter of a small network. */
 export function loadBalancerRange({ last, prefix }: Range): Range {

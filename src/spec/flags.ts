@@ -24,7 +24,6 @@ export interface ClusterFlags extends AwsFlags {
   masterCount?: NumberFlag
   controlPlaneCount?: NumberFlag
   masters?: NumberFlag
-  controlPlanes?: NumberFlag
   nodeCount?: NumberFlag
   workers?: NumberFlag
   topology?: string
@@ -187,7 +186,6 @@ function countMasters(
     ['--master-count', flags.masterCount],
     ['--control-plane-count', flags.controlPlaneCount],
     ['--masters', flags.masters],
-    ['--control-planes', flags.controlPlanes],
   ])
   const asked = reader.count(flag, value)
   if (value !== undefined && asked === undefined) return { zones: nodeZones, count: 1, flag }

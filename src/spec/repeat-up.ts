@@ -29,7 +29,7 @@ export function repeatUp(
 ): FlagsResult & { differs?: true } {
   const { spec, metadata } = existing.cluster
   const nodes = existing.groups.find((group) => group.spec.role === 'node' && group.metadata.name === 'nodes')
-  const countGiven = [flags.masters, flags.controlPlanes, flags.masterCount, flags.controlPlaneCount].some(
+  const countGiven = [flags.masters, flags.masterCount, flags.controlPlaneCount].some(
     (value) => value !== undefined,
   )
   const zonesGiven = (flags.masterZones ?? flags.controlPlaneZones) !== undefined

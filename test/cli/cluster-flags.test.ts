@@ -34,15 +34,15 @@ test.each(['up', 'create cluster'])('every option of %s is read', (verb) => {
   expect(options.filter((option) => !ofTheVerb.includes(option) && !read.has(option))).toEqual([])
 })
 
-test('--control-planes is --masters', async () => {
-  const ran = await cli.run('create cluster x --control-planes 5 --dry-run -o json'.split(' '))
+test('--control-plane-count is --masters', async () => {
+  const ran = await cli.run('create cluster x --control-plane-count 5 --dry-run -o json'.split(' '))
 
   const [{ groups }] = JSON.parse(ran.out)
   expect(groups.filter((group: { spec: { role: string } }) => group.spec.role === 'master')).toHaveLength(5)
 })
 
-test('--control-planes and --masters that differ are an error', async () => {
-  const ran = await cli.run('create cluster x --control-planes 5 --masters 3'.split(' '))
+test('--control-plane-count and --masters that differ are an error', async () => {
+  const ran = await cli.run('create cluster x --control-plane-count 5 --masters 3'.split(' '))
 
   expect(ran.code).toBe(2)
   expect(ran.err).toContain('are aliases')

@@ -68,7 +68,6 @@ describe('in bash', () => {
       'create list delete verify kubectl diff restore list-keys revoke-key'.split(' '),
     )
     expect(await offered('')).not.toContain('adopt')
-    expect(await offered('ado')).toEqual(['adopt'])
   })
 
   test('a value of an option before the verb is no verb', async () => {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { actingWithoutYes, buildProgram, hiddenAliases } from '../../src/cli/program.ts'
+import { actingWithoutYes, buildProgram } from '../../src/cli/program.ts'
 import { type TestCli, testCli } from './support.ts'
 
 /* What each command can destroy, and with which consent. A new command fails here until it has a row. */
@@ -50,15 +50,12 @@ const table = new Map(
   rows.flatMap(([, consent, commands]) => commands.split(/,\s+/).map((words) => [words, consent] as const)),
 )
 
-const isAlias = (words: string): boolean =>
-  Object.keys(hiddenAliases).some((alias) => alias.replace(/\|\S+/, '') === words)
-
 const leaves = (command: Command, words: string[] = []): [string, Command][] =>
   command.commands.length > 0
     ? command.commands.flatMap((one) => leaves(one, [...words, one.name()]))
     : [[words.join(' '), command]]
 
-const commands = leaves(buildProgram({ io: {} } as never)).filter(([words]) => !isAlias(words))
+const commands = leaves(buildProgram({ io: {} } as never))
 
 test('every command has a row', () => {
   expect(commands.map(([words]) => words).sort()).toEqual([...table.keys()].sort())

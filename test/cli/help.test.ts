@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { createCli } from '../../src/cli/context.ts'
 import type { Io } from '../../src/cli/io.ts'
 import { durationMs } from '../../src/cli/options.ts'
-import { actingWithoutYes, buildProgram, hiddenAliases } from '../../src/cli/program.ts'
+import { actingWithoutYes, buildProgram } from '../../src/cli/program.ts'
 import { type TestCli, testCli } from './support.ts'
 
 let cli: TestCli
@@ -37,7 +37,7 @@ describe('help', () => {
     const guide = readFileSync(join(import.meta.dirname, '../../docs/how-it-works.md'), 'utf8')
     const unexplained = []
 
-    for (const verb of allVerbs().filter((one) => !(one in hiddenAliases))) {
+    for (const verb of allVerbs()) {
       const help = (await run(`${verb} --help`)).out.replace(/\s+/g, ' ')
       if (verb in actingWithoutYes) {
         expect(help).toContain('acts immediately, without --yes')

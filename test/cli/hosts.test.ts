@@ -34,14 +34,14 @@ test('hosts that Holdfast did not create are never deleted, only forgotten', asy
   expect(refused.err).toContain('holdfast host release farm')
   expect(await names()).toBe(1)
 
-  expect(await cli.run(['release', 'farm', '--yes'])).toMatchObject({ code: 0 })
+  expect(await cli.run(['host', 'release', 'farm', '--yes'])).toMatchObject({ code: 0 })
   expect(await names()).toBe(0)
 })
 
 test('the masters of other clusters cannot be chosen by host', async () => {
   await cli.run(['create', 'cluster', 'try'])
 
-  const refused = await cli.run(['convert', 'try', '--masters', 'a,b,c'])
+  const refused = await cli.run(['host', 'convert', 'try', '--masters', 'a,b,c'])
 
   expect(refused.code).toBe(2)
   expect(refused.err).toContain('holdfast scale cluster try --masters 3')
@@ -55,7 +55,7 @@ test.each([
   writeFileSync(`${cli.cwd}/farm.yaml`, JSON.stringify(cluster))
   await cli.run(['create', '-f', 'farm.yaml'])
 
-  const refused = await cli.run(['convert', 'farm', '--balancer', balancer, '--yes'])
+  const refused = await cli.run(['host', 'convert', 'farm', '--balancer', balancer, '--yes'])
 
   expect(refused.code).toBe(2)
   expect(refused.err).toContain(expected)

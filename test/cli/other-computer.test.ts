@@ -63,7 +63,15 @@ describe.runIf(process.getuid?.() === 0)('without root, /proc and GNU’s progra
     onTestFinished(() => void server.close())
     const { port } = server.address() as AddressInfo
 
-    const { out } = await computer.holdfast('adopt', '127.0.0.1', '--port', String(port), '-o', 'json')
+    const { out } = await computer.holdfast(
+      'host',
+      'adopt',
+      '127.0.0.1',
+      '--port',
+      String(port),
+      '-o',
+      'json',
+    )
 
     expect(greeting).toMatch(/^SSH-2/)
     expect(JSON.parse(out).error.code).toBe('host-unreachable')

@@ -4,7 +4,7 @@ import type { Command } from 'commander'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { createCli } from '../../src/cli/context.ts'
 import type { Io } from '../../src/cli/io.ts'
-import { buildProgram, hiddenAliases } from '../../src/cli/program.ts'
+import { buildProgram } from '../../src/cli/program.ts'
 import { resolveCommand } from '../../src/cli/resolve-command.ts'
 import { type TestCli, testCli } from './support.ts'
 
@@ -61,29 +61,6 @@ test.each(published)('$usage is still accepted, with all its flags', ({ path, op
   }
 })
 
-describe.each(Object.entries(hiddenAliases))('%s', (alias, current) => {
-  const old = alias.replace(/\|.*/, '').split(' ')
-
-  test('is not listed in the help', () => {
-    const levels = old.map((_, at) => resolveCommand(newProgram(), old.slice(0, at + 1)).command)
-
-    expect(levels.some((one) => !one.parent?.createHelp().visibleCommands(one.parent).includes(one))).toBe(
-      true,
-    )
-  })
-
-  // Adopting would connect to a host.
-  const rest =
-    { 'host adopt': ' --port x', 'fleet list': '', 'fleet create': ' try --hub a --members b' }[current] ??
-    ' try'
-
-  test.each(['', ' -o json'])(`answers like ${current}%s`, async (output) => {
-    await run('create cluster try')
-
-    expect(await run(`${old.join(' ')}${rest}${output}`)).toEqual(await run(`${current}${rest}${output}`))
-  })
-})
-
 describe('with several clusters', () => {
   beforeEach(async () => {
     for (const name of ['one', 'two']) await run(`create cluster ${name}`)
@@ -123,10 +100,29 @@ describe('with several clusters', () => {
   })
 })
 
+test.each([
+  ['adopt admin@10.0.0.1', 'host adopt'],
+  ['update fleet shop --yes', 'fleet update'],
+  ['create fleet shop', 'fleet create'],
+])('`%s` is refused, and suggests `%s`', async (words, meant) => {
+  expect(await run(words)).toMatchObject({ code: 2, err: expect.stringContaining(`\`holdfast ${meant}\`?`) })
+})
+
 test('--cluster is an error where --clusters was meant', async () => {
   const ran = await run('fleet apply shop --app web --cluster 2')
 
   expect(ran).toMatchObject({ code: 2, err: expect.stringContaining('--clusters') })
+})
+
+test.each([
+  ['--fleet app', '"app"'],
+  ['--fleet help', '"help"'],
+  ['', 'Specify one fleet'],
+  ['shop --fleet app', 'Specify one fleet'],
+])('`fleet delete %s` names a fleet that could be taken for a command', async (words, said) => {
+  const { code, err } = await run(`fleet delete --yes ${words}`.trim())
+
+  expect([code === 0, err]).toEqual([false, expect.stringContaining(said)])
 })
 
 test('fleet delete does not delete the fleet if `app` was left out', () => {

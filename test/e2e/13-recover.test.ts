@@ -17,14 +17,14 @@ beforeAll(async () => {
 
 test('masters back up etcd by themselves', async () => {
   await eventually('an automatic backup', 300_000, async () => {
-    const found = await askJson<Backup[]>(['etcd', 'backups', clusterName])
+    const found = await askJson<Backup[]>(['backup', 'list', clusterName])
     expect(new Set(found.flatMap(({ etcd, manual }) => (manual ? [] : [etcd]))).size).toBe(2)
   })
 })
 
 test('a backup of both etcd clusters is taken and verified', async () => {
-  const taken = await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName])
-  const backups = await askJson<Backup[]>(['etcd', 'backups', clusterName])
+  const taken = await askJson<Backup[]>(['backup', 'create', clusterName])
+  const backups = await askJson<Backup[]>(['backup', 'list', clusterName])
 
   expect(taken.map(({ etcd }) => etcd)).toEqual(['main', 'events'])
   for (const backup of taken) expect(backups).toContainEqual(backup)

@@ -59,7 +59,7 @@ test('adopting a cluster changes nothing on its hosts', async () => {
   const said = await run(words)
   expect(await runAt(theirs, words)).toMatchObject({ code: 0 })
 
-  expect(said).toContain('holdfast convert shop --masters host-a,host-b,host-c')
+  expect(said).toContain('holdfast host convert shop --masters host-a,host-b,host-c')
   expect(await stateOf(host('a'), bed.hosts)).toEqual(before)
 })
 
@@ -140,10 +140,10 @@ test('validate reports a member that hangs', async () => {
 })
 
 test("a backup is encrypted, and leaves an application's own etcd alone", async () => {
-  const [{ id, encrypted }] = JSON.parse(await run(['etcd', 'backup', 'now', 'shop', '--output=json']))
+  const [{ id, encrypted }] = JSON.parse(await run(['backup', 'create', 'shop', '--output=json']))
 
   expect(encrypted).toBeDefined()
-  expect(await run(['etcd', 'backups', 'shop'])).toContain(id)
+  expect(await run(['backup', 'list', 'shop'])).toContain(id)
   const restarts = '--output=jsonpath={.status.containerStatuses[0].restartCount}'
   expect(await kubectl(host('a'), 'get', 'pod', 'own-etcd', restarts)).toBe('0')
 })
@@ -178,7 +178,7 @@ test('a spare replaces a failed master, with its patches and its encryption key'
 })
 
 test('bad input changes nothing', async () => {
-  const refused = await start(['convert', 'shop', '--masters', 'host-b,host-x', '--yes'])
+  const refused = await start(['host', 'convert', 'shop', '--masters', 'host-b,host-x', '--yes'])
   expect(refused).toMatchObject({ code: 2 })
   expect(refused.said).toContain('host-x')
 })

@@ -109,7 +109,7 @@ describe('commands', () => {
       const file = edit(`backups/*/*/main-*.${ending}`, change)
       const id = defined(/main-\w+/.exec(file)?.[0], 'ID')
 
-      const listed = await cli.run(['etcd', 'backups', cluster])
+      const listed = await cli.run(['backup', 'list', cluster])
       const inPlace = await cli.run(['etcd', 'restore', id, '--name', cluster])
       rmSync(join(cli.home, 'store'), { recursive: true })
       const anew = await cli.run(['restore', '--name', cluster])

@@ -83,8 +83,7 @@ export function registerAdopt(parent: CliCommand, cli: Cli): void {
         }),
       )
       const unchanged = options.renewCertificates ? '' : ' Nothing on its hosts was changed.'
-      const convert = cli.command.replace('adopt', 'convert')
-      printResult(cli, options, adoptedData(adopted), adoptedText(adopted, unchanged, convert))
+      printResult(cli, options, adoptedData(adopted), adoptedText(adopted, unchanged))
     })
 }
 
@@ -125,7 +124,6 @@ export const adoptedData = ({ cluster, kubernetesVersion, server, nodes }: Adopt
 function adoptedText(
   { cluster, kubernetesVersion, server, nodes, apiError, diagnosis }: Adopted,
   unchanged: string,
-  convert: string,
 ): string {
   const rows = nodes.map(({ name, address, isMaster, unreachable }) => [
     name,
@@ -139,7 +137,7 @@ function adoptedText(
   const next = apiError
     ? `${diagnosis ?? `The API is not available. ${apiError}\nIf etcd has lost quorum, see what is left with \`holdfast recover ${cluster}\`.`}\n`
     : masters.length === 1 && names.length === 3 && !masters[0]?.usesExternalEtcd
-      ? `It has one master. See how to make it highly available:\n  holdfast ${convert} ${cluster} --masters ${names.join(',')}\n`
+      ? `It has one master. See how to make it highly available:\n  holdfast host convert ${cluster} --masters ${names.join(',')}\n`
       : `Check it with \`holdfast validate cluster ${cluster}\`.\n`
   return `Kubernetes ${kubernetesVersion} at ${server}, created by kubeadm:\n${renderTable(['node', 'address', 'role', 'reachable'], rows)}\nHoldfast now manages it as ${cluster}.${unchanged}\n${next}`
 }

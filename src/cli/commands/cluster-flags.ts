@@ -9,7 +9,6 @@ import { listOption, suggesting } from '../options.ts'
 export function withClusterFlags(command: CliCommand): CliCommand {
   return command
     .option('--masters <n>', 'number of masters: 1, 3, 5 or 7 (default: 3)')
-    .addOption(new Option('--control-planes <n>', 'alias').hideHelp())
     .option('--workers <n>', 'number of workers (default: 1)')
     .addOption(listOption('--zones <list>', 'availability zones (default: a,b,c)'))
     .option('--kubernetes-version <version>', `${supportedRange} (default: ${kubernetes.defaultVersion})`)

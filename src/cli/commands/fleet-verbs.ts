@@ -167,12 +167,16 @@ Examples:
   holdfast fleet delete shop --yes
   holdfast fleet delete app shop web --yes`
   return fleet
-    .group('delete <FLEET>', 'Delete a fleet, or one of its applications.', examples)
+    .group('delete [FLEET]', 'Delete a fleet, or one of its applications.', examples)
     .usage('[options] <FLEET> | app <FLEET> <APP>')
     .helpCommand(true)
     .withState()
+    .option('--fleet <name>', 'the fleet, if it is named app or help')
     .option('-y, --yes', 'confirm the deletion')
-    .run(async (options: FleetOptions, name: string) => {
+    .run(async (options: FleetOptions & { fleet?: string }, argument: string | undefined) => {
+      const [name, other] = [argument, options.fleet].filter((one) => one !== undefined)
+      if (name === undefined || other !== undefined)
+        throw new InvalidInputError('Specify one fleet', [], 'For example, `holdfast fleet delete shop`.')
       const { hub } = await (await import('../../features/fleet/records.ts')).readFleet(
         await cli.store(options),
         name,

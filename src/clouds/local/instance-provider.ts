@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { Agent } from 'node:http'
 import type { Backups, InstanceProvider } from '../../agent/instance-provider.ts'
-import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { partsOf } from '../../base/exec/local.ts'
 import { isTooNew } from '../../base/format.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
@@ -76,30 +76,15 @@ type Ask = <T>(
 const remoteBackups = (ask: Ask): Backups => ({
   list: () => ask<Backup[]>('GET', '/backups'),
   async send(path, manual) {
-    const takesStream = await ask('GET', '/backups/snapshot').then(
-      () => true,
-      (error: unknown) => (hasCode(error, 'no-such-call') ? false : Promise.reject(error)),
-    )
-    if (!takesStream) return sendInParts(ask, path)
     const answerTimeoutMs = 2 * timeLimitMs((await stat(path)).size)
     await ask('PUT', `/backups/snapshot?manual=${manual}`, partsOf(path), { answerTimeoutMs })
   },
   async add(backup) {
-    // The daemon copies it to the backup destination. Earlier releases store it unchanged and send an empty response.
+    // The daemon copies it to the backup destination.
     const answerTimeoutMs = 2 * timeLimitMs(backup.sizeBytes)
-    return (await ask<Backup | undefined>('POST', '/backups', backup, { answerTimeoutMs })) ?? backup
+    return ask<Backup>('POST', '/backups', backup, { answerTimeoutMs })
   },
 })
-
-/** For an older daemon, which runs whenever an earlier release's CLI has replaced the current one. */
-async function sendInParts(ask: Ask, path: string): Promise<void> {
-  let offset = 0
-  for await (const part of partsOf(path)) {
-    const body = { offset, base64: part.toString('base64') }
-    await ask('POST', '/backups/parts', body, { answerTimeoutMs: timeLimitMs(part.length) })
-    offset += part.length
-  }
-}
 
 /** The state store behind the socket. After a truncated response or a timeout, the outcome of a write is unknown. */
 function remoteStore(location: string, ask: Ask): StateStore {

@@ -68,10 +68,7 @@ export async function replaceDeclared(
     const declared = await readDeclared(operation.store, cluster)
     // If a file omits the version, CIDRs, egress, UUID, healing or recycle bin, they stay the same.
     const present = declared.declaration.cluster.spec
-    // Earlier releases reject the field, so an edit can remove a disabled recycle bin.
-    const { recycleBin, ...withoutBin } = present
-    const kept = input.edited && recycleBin?.enabled === false ? withoutBin : present
-    const { documents } = parseDocuments(sources, { ...options, present: kept })
+    const { documents } = parseDocuments(sources, { ...options, present })
     const wanted = merge(declared.declaration, documents)
     const replacement = { stored: declared.declaration, wanted, given: documents }
     if (input.edited) refuseStaleEdit(operation.store, replacement, input.edited)

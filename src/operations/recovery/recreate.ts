@@ -3,6 +3,7 @@ import { hasCode, messageOf } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import { withVersion } from '../../spec/change.ts'
+import { overlaps } from '../../spec/cidr.ts'
 import { minorOf } from '../../spec/kubernetes-version.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
@@ -167,7 +168,7 @@ function formerRange(state: ClusterState): string | undefined {
 
 /** With the same CIDR, the endpoint gets the same address, so existing kubeconfigs keep working. */
 async function isFreeHere({ report }: Operation, cidr: string): Promise<boolean> {
-  const { hostRoutes, overlaps } = await import('../../clouds/local/network/routes.ts')
+  const { hostRoutes } = await import('../../clouds/local/network/routes.ts')
   const taken = (await hostRoutes()).find((route) => overlaps(route.cidr, cidr))
   if (!taken) return true
   const message = `This host already uses ${taken.cidr} (${taken.device}), so the cluster gets another address. Update any kubeconfigs that you saved elsewhere.`

@@ -13,9 +13,10 @@ import {
   networkDevice,
   networkExists,
 } from '../../../src/clouds/local/network/network.ts'
-import { hostRoutes, overlaps, parseRoutes, rangeOf } from '../../../src/clouds/local/network/routes.ts'
+import { hostRoutes, parseRoutes } from '../../../src/clouds/local/network/routes.ts'
 import { chainDrops, nftTable, ownIptablesRules } from '../../../src/clouds/local/network/rules.ts'
 import type { LocalCluster } from '../../../src/clouds/local/types.ts'
+import { overlaps, rangeOf } from '../../../src/spec/cidr.ts'
 
 describe('routes', () => {
   test('are read from ip with their lengths and devices; default and broadcast are none', () => {

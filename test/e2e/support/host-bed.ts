@@ -91,7 +91,7 @@ export function hostBed(letters: string, kind?: HostKind, { isShared = false } =
       bed.hosts = await startHosts({ names: [...others].map((letter) => `host-${letter}`), home: bed.home })
     },
     adoption: (letter = 'a'): string[] => [
-      ...['adopt', `admin@${bed.host(letter).address}`, '--name=shop', '--accept-new-host-keys'],
+      ...['host', 'adopt', `admin@${bed.host(letter).address}`, '--name=shop', '--accept-new-host-keys'],
       `--identity=${bed.host(letter).ssh.identityFile}`,
     ],
   }
@@ -141,7 +141,7 @@ export function bootAgain(bed: ReturnType<typeof hostBed>): string[] {
 }
 
 export const convertTo = (letters: string): string[] => [
-  ...['convert', 'shop', '--yes'],
+  ...['host', 'convert', 'shop', '--yes'],
   `--masters=${[...letters].map((letter) => `host-${letter}`).join()}`,
 ]
 

@@ -91,8 +91,7 @@ test('masters remove old backups, and stay within their bounds for calls and mem
 test('`etcd restore` goes back to a backup', async () => {
   const path = '/api/v1/namespaces/default/configmaps'
   await ensure(cluster.client(), path, { metadata: { name: 'before' } })
-  const [id = ''] =
-    /main-\d{8}t\d{6}z/.exec(await cluster.holdfast('etcd', 'backup', 'now', '--name', name)) ?? []
+  const [id = ''] = /main-\d{8}t\d{6}z/.exec(await cluster.holdfast('backup', 'create', '--name', name)) ?? []
   await remove(cluster.client(), `${path}/before`)
   await ensure(cluster.client(), path, { metadata: { name: 'after' } })
 

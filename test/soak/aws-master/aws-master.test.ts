@@ -224,13 +224,13 @@ describe.skipIf(why)(`machines on AWS${why ? ` (${why})` : ''}`, () => {
 
   test('backups are in the bucket, and one of them brings back what was deleted', async () => {
     const listed = async () =>
-      JSON.parse(await holdfast('etcd', 'backups', '--output', 'json')) as ListedBackup[]
+      JSON.parse(await holdfast('backup', 'list', '--output', 'json')) as ListedBackup[]
     await eventually('an automatic backup of both etcd clusters', 180_000, async () =>
       expect((await listed()).length).toBeGreaterThan(1),
     )
     expect((await listed()).every(({ manual, damage }) => !manual && !damage)).toBe(true)
 
-    await holdfast('etcd', 'backup', 'now')
+    await holdfast('backup', 'create')
 
     const taken = (await listed()).filter(({ manual }) => manual)
     expect(taken.map(({ etcd }) => etcd).sort()).toEqual(['events', 'main'])

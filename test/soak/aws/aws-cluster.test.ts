@@ -243,7 +243,7 @@ describe.skipIf(why)(
       await cluster.holdfast('update', 'cluster', name, '--yes')
 
       const listed = JSON.parse(
-        await cluster.holdfast('etcd', 'backups', name, '-o', 'json'),
+        await cluster.holdfast('backup', 'list', name, '-o', 'json'),
       ) as ListedBackup[]
       const newest = listed.find(({ etcd }) => etcd === 'main')
       expect(newest).toMatchObject({ copiedTo: 's3://offsite/copies' })

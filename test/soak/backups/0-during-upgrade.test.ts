@@ -37,7 +37,7 @@ afterAll(async () => {
 
 test('an upgrade of three masters is killed after the first, a backup is restored, and the upgrade continues', async () => {
   const upgrade = ['upgrade', 'cluster', name, '--kubernetes-version', newer, '--yes']
-  const [backup] = await askJson<Backup[]>(['etcd', 'backup', 'now', name])
+  const [backup] = await askJson<Backup[]>(['backup', 'create', name])
   await ensure(targetOf(name), configMaps, { metadata: { name: 'later' } })
   const running = followHoldfast(upgrade)
   await eventually('a new master', 200_000, async () =>

@@ -32,7 +32,7 @@ beforeAll(async () => {
   await sharedCluster()
   revoked = targetIn(await mustRun(['export', 'kubeconfig', clusterName, '--print']))
   await write(revoked, 'before')
-  ;[backup] = await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName])
+  ;[backup] = await askJson<Backup[]>(['backup', 'create', clusterName])
   await mustRun(['certs', 'revoke-kubeconfigs', clusterName])
   await mustRun(['export', 'kubeconfig', clusterName])
   await mustRun(['certs', 'rotate-secrets-key', clusterName, '--yes'], limitMs)
@@ -57,9 +57,7 @@ test('a restore onto full volumes is refused before anything changes', async () 
   const store = await openStore(home().storeUrl)
   // Masters may take an automatic backup at any time. That of a restore is a manual one.
   const manualBackups = async () =>
-    (await askJson<Backup[]>(['etcd', 'backups', clusterName])).flatMap(({ id, manual }) =>
-      manual ? id : [],
-    )
+    (await askJson<Backup[]>(['backup', 'list', clusterName])).flatMap(({ id, manual }) => (manual ? id : []))
   const secretsKeys = async () => (await store.get(keys.secretsKeys(clusterName)))?.value
   const before = [await manualBackups(), await secretsKeys()]
   // 100 MB are too few for any restore, and enough for another segment of the running member's log.

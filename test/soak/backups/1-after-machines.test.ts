@@ -20,7 +20,7 @@ const write = (name: string) =>
 const statusOf = async (name: string) =>
   (await call(targetOf(clusterName), 'GET', `${configMaps}/${name}`)).status
 const scale = (...words: string[]) => mustRun(['scale', 'cluster', clusterName, ...words, '--yes'], limitMs)
-const backUp = async () => (await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName]))[0]
+const backUp = async () => (await askJson<Backup[]>(['backup', 'create', clusterName]))[0]
 const restore = ({ id }: Backup) => mustRun(['etcd', 'restore', id, '--name', clusterName, '--yes'], limitMs)
 
 async function nodesAreMachines(): Promise<void> {

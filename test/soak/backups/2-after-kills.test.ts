@@ -14,7 +14,7 @@ let restore: string[]
 
 beforeAll(async () => {
   await sharedCluster()
-  const [{ id }] = await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName])
+  const [{ id }] = await askJson<Backup[]>(['backup', 'create', clusterName])
   restore = ['etcd', 'restore', id, '--name', clusterName, '--yes']
 })
 

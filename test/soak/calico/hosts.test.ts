@@ -105,7 +105,7 @@ describe.runIf(usesRealImages)('Calico under an adopted cluster', { timeout: 20 
   test('survives a conversion to three masters and a spare', async () => {
     await changeSpec(bed, { repair: { after: '30s', boot: '30s' } })
 
-    await run(['host', ...convertTo('abc'), '--spares=host-d', '--no-taint'])
+    await run([...convertTo('abc'), '--spares=host-d', '--no-taint'])
 
     await expectNetwork(site, 'converted', names('abcd'))
     await run(validate)

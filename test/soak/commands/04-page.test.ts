@@ -82,7 +82,7 @@ test('buttons back up and move the leader', async () => {
 
   await page.getByRole('button', { name: 'Back up now' }).click()
   await outcome(page, /^Back up etcd: done/)
-  const backups = await askJson(['etcd', 'backups', clusterName])
+  const backups = await askJson(['backup', 'list', clusterName])
   await page.getByText(backups.find(({ etcd }) => etcd === 'main').id, { exact: true }).waitFor()
 
   await press(page, next.id, 'Make it the leader')

@@ -17,8 +17,9 @@ beforeAll(async () => {
   const release = await install('8892570d')
   runOld = (words) => runOldIn(release, bed.computer, join(bed.computer, 'config'), words)
   target = targetIn(await kubeadmCluster(bed.hosts))
-  await runOld(bed.adoption())
-  await runOld(convertTo('abc'))
+  // That release has these commands at the top level.
+  await runOld(bed.adoption().slice(1))
+  await runOld(convertTo('abc').slice(1))
   await writeSecret(target, 'first')
   oldBackup = JSON.parse(await runOld(['etcd', 'backup', 'now', 'shop', '--output=json']))[0].id
   await writeSecret(target, 'second')
@@ -47,7 +48,7 @@ test('its backup restores', async () => {
 })
 
 test('its conversion can be undone', async () => {
-  await run(['convert', 'shop', '--undo', '--yes'])
+  await run(['host', 'convert', 'shop', '--undo', '--yes'])
 
   const machines = JSON.parse(await run(['get', 'machines', 'shop', '--output=json']))
   expect(machines.filter(({ role }) => role === 'master')).toHaveLength(1)

@@ -59,7 +59,7 @@ describe('a cluster that a016404 created', () => {
   test('refuses what its agents cannot do', async () => {
     const { id } = defined((await machinesOf('master'))[0], 'master')
     const commands = [
-      ['etcd', 'backup', 'now', clusterName],
+      ['backup', 'create', clusterName],
       ['recover', clusterName],
       ['certs', 'rotate-ca', clusterName, '--yes'],
       ['component', 'stop', 'kube-scheduler', '--on', id],
@@ -89,7 +89,7 @@ describe('a cluster that a016404 created', () => {
     nothingLost(await writer.stop(), 100)
     expect(await agentsOf('master')).toEqual(await agentsOf('node'))
     await mustBeWell()
-    await mustRun(['etcd', 'backup', 'now', clusterName])
+    await mustRun(['backup', 'create', clusterName])
     await expectSecret(target, 'first')
   })
 })
@@ -119,6 +119,6 @@ test('a cluster of a016404 comes back from its volumes with today’s agent', {
   await mustBeWell(smallName)
   await mustRun(['export', 'kubeconfig', smallName])
   await expectSecret(targetOf(smallName), 'first')
-  await mustRun(['etcd', 'backup', 'now', smallName])
+  await mustRun(['backup', 'create', smallName])
   await mustRun(['delete', 'cluster', smallName, '--yes'])
 })

@@ -16,8 +16,9 @@ beforeAll(async () => {
   const release = await install('dd27bbd')
   const runOld = (words: string[]) => runOldIn(release, bed.computer, join(bed.computer, 'config'), words)
   target = targetIn(await kubeadmCluster(bed.hosts))
-  await runOld(bed.adoption())
-  await runOld(convertTo('abc'))
+  // That release has these commands at the top level.
+  await runOld(bed.adoption().slice(1))
+  await runOld(convertTo('abc').slice(1))
   await writeSecret(target, 'first')
   oldBackup = JSON.parse(await runOld(['etcd', 'backup', 'now', 'shop', '--output=json']))[0].id
   await writeSecret(target, 'second')
@@ -47,7 +48,7 @@ test('`update cluster` gives its hosts the agent, in place of the timer for back
 
 test('its backups restore, from this computer and from a master', async () => {
   const listed: { id: string; onMaster?: string; encrypted?: object }[] = JSON.parse(
-    await run(['etcd', 'backups', 'shop', '--output=json']),
+    await run(['backup', 'list', 'shop', '--output=json']),
   )
   const onMaster = listed.find(({ onMaster, encrypted }) => onMaster && !encrypted)
 

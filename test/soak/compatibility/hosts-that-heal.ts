@@ -17,7 +17,6 @@ export function testHostsOf(commit: OldCommit) {
   const { run, host } = bed
   let runOld: (words: string[]) => Promise<string>
   let admin: Target
-  let runOldElsewhere: typeof runOld
   let oldBackup: string
   let masters: TestHost[]
   let spare: TestHost
@@ -60,8 +59,6 @@ export function testHostsOf(commit: OldCommit) {
   beforeAll(async () => {
     const release = await install(commit)
     runOld = (words) => runOldIn(release, bed.computer, join(bed.computer, 'config'), words)
-    const elsewhere = await bed.newFolder()
-    runOldElsewhere = (words) => runOldIn(release, elsewhere, join(elsewhere, 'config'), words)
     const spec = {
       hosts: bed.hosts.map(({ name, ssh }, at) => ({ name, role: at < 3 ? 'master' : 'spare', ...ssh })),
       addons: { storage: false, metricsServer: false },
@@ -106,9 +103,6 @@ export function testHostsOf(commit: OldCommit) {
 
   return {
     bed,
-    revisionOn,
-    master: () => masters[0],
     runOld: (words: string[]) => runOld(words),
-    runOldElsewhere: (words: string[]) => runOldElsewhere(words),
   }
 }

@@ -31,8 +31,7 @@ const mainOf = (backups: Backup[]): string =>
     backups.find(({ etcd }) => etcd === 'main'),
     'backup of etcd main',
   ).id
-const backUp = async (): Promise<string> =>
-  mainOf(await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName]))
+const backUp = async (): Promise<string> => mainOf(await askJson<Backup[]>(['backup', 'create', clusterName]))
 
 describe.each(['dd27bbd', '8892570d', '64de1afc', 'c1305f74', '6c4e9d49'] as const)(
   'a cluster that %s created',
@@ -74,7 +73,7 @@ describe.each(['dd27bbd', '8892570d', '64de1afc', 'c1305f74', '6c4e9d49'] as con
     test('its agents take a backup for today’s command', async () => {
       const id = await backUp()
 
-      const listed = await askJson<(Backup & { damage?: string })[]>(['etcd', 'backups', clusterName])
+      const listed = await askJson<(Backup & { damage?: string })[]>(['backup', 'list', clusterName])
       expect(listed.map((backup) => backup.id)).toEqual(expect.arrayContaining([id, oldBackup]))
       expect(listed.filter(({ damage }) => damage)).toEqual([])
     })

@@ -21,7 +21,7 @@ let server: S3Server
 const openServer = () => allowOnBridge(bed.home, Number(new URL(server.endpoint).port))
 const kubectl = (...words: string[]) => bed.run(['kubectl', '--name', 'farm', ...words])
 const backups = async (): Promise<Backup[]> =>
-  JSON.parse(await bed.run(['etcd', 'backups', 'farm', '-o', 'json']))
+  JSON.parse(await bed.run(['backup', 'list', 'farm', '-o', 'json']))
 
 beforeAll(async () => {
   server = await startMinio(bed.address(1))
@@ -55,7 +55,7 @@ test("a host's agent copies its own backups to a bucket, and its key is in no pr
 })
 
 test('the command of docs/backups.md finds the key for Secrets in a backup', async () => {
-  const [{ id, uuid }] = JSON.parse(await bed.run(['etcd', 'backup', 'now', 'farm', '-o', 'json']))
+  const [{ id, uuid }] = JSON.parse(await bed.run(['backup', 'create', 'farm', '-o', 'json']))
   const cwd = await bed.newFolder()
   await writeFile(join(cwd, 'backup.key'), await bed.run(['export', 'backup-key']))
   const state = join(bed.computer, 'backups/farm', uuid, `${id}.state.age`)
@@ -71,7 +71,7 @@ test('the command of docs/backups.md finds the key for Secrets in a backup', asy
 
 test('the host and the computer are lost: the bucket and the key bring the cluster back', async () => {
   await kubectl('create', 'secret', 'generic', 'treasure', '--from-literal=is=gold')
-  await bed.run(['etcd', 'backup', 'now', 'farm'])
+  await bed.run(['backup', 'create', 'farm'])
   const key = join(await bed.newFolder(), 'backup.key')
   await writeFile(key, await bed.run(['export', 'backup-key']))
   const withoutLogin = ['restore', url, `--endpoint=${server.endpoint}`, '--name=farm', `--key=${key}`]
@@ -103,6 +103,6 @@ test('the host and the computer are lost: the bucket and the key bring the clust
   bed.env = {}
 
   expect(await kubectl('get', 'secret', 'treasure', '-o', 'jsonpath={.data.is}')).toBe(btoa('gold'))
-  const [{ id }] = JSON.parse(await bed.run(['etcd', 'backup', 'now', 'farm', '-o', 'json']))
+  const [{ id }] = JSON.parse(await bed.run(['backup', 'create', 'farm', '-o', 'json']))
   expect(await backups()).toContainEqual(expect.objectContaining({ id, copiedTo: url }))
 })

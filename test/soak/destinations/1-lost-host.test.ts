@@ -62,8 +62,8 @@ test('a running cluster gets a bucket as its destination, and needs its key only
   expect(said.code, said.err).toBe(0)
   expect(said.out + said.err).not.toContain(accessKey.secretAccessKey)
   await mustBeWell(clusterName, '20s')
-  ;[backup] = await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName])
-  expect(await askJson(['etcd', 'backups', clusterName])).toContainEqual({ ...backup, copiedTo: url })
+  ;[backup] = await askJson<Backup[]>(['backup', 'create', clusterName])
+  expect(await askJson(['backup', 'list', clusterName])).toContainEqual({ ...backup, copiedTo: url })
 })
 
 test('the commands of docs/backups.md open a backup without Holdfast', async () => {
@@ -133,19 +133,19 @@ test('the host is lost: the bucket brings back an older backup, but not what was
 })
 
 test('without the destination, `validate` fails and `backup now` keeps no copy, but a restore can be planned', async () => {
-  const [newest] = await askJson<Backup[]>(['etcd', 'backups', clusterName])
+  const [newest] = await askJson<Backup[]>(['backup', 'list', clusterName])
   await server.stop()
 
   const [validated, taken] = [
     await holdfast(['validate', 'cluster', clusterName, '--quick']),
-    await holdfast(['etcd', 'backup', 'now', clusterName]),
+    await holdfast(['backup', 'create', clusterName]),
   ]
 
   expect(validated.code).not.toBe(0)
   expect(validated.out).toContain(url)
   expect(taken).toMatchObject({ code: 1, err: expect.stringContaining(url) })
   expect(
-    (await askJson<Backup[]>(['etcd', 'backups', clusterName])).filter(({ manual }) => manual),
+    (await askJson<Backup[]>(['backup', 'list', clusterName])).filter(({ manual }) => manual),
   ).toHaveLength(2)
   await mustRun(['etcd', 'restore', newest.id, '--name', clusterName])
 })

@@ -71,8 +71,8 @@ test('a hub on AWS runs an application on a foreign member', { timeout }, async 
 
   console.log(
     await hub.holdfast(
-      'create',
       'fleet',
+      'create',
       'shop',
       '--hub=hub',
       `--members=east=${kubeconfigFile}#holdfast-${east}`,
@@ -87,13 +87,13 @@ test('the successor of its only master runs the engine without an operator', { t
   await hub.terminate(hub.masterIn(0).id)
   await untilHubWorks()
 
-  await hub.holdfast('validate', 'fleet', 'shop', '--wait=5m')
+  await hub.holdfast('fleet', 'validate', 'shop', '--wait=5m')
 
   const pods = JSON.parse(
     await hub.holdfast('--name=hub', 'kubectl', 'get', 'pods', '--namespace=holdfast-fleet', '--output=json'),
   )
   expect(pods.items.map(({ spec }) => spec.nodeName)).toEqual(Array(2).fill(hub.masterIn(0).id))
-  expect(JSON.parse(await hub.holdfast('update', 'fleet', 'shop', '-o', 'json'))).toMatchObject({ steps: [] })
+  expect(JSON.parse(await hub.holdfast('fleet', 'update', 'shop', '-o', 'json'))).toMatchObject({ steps: [] })
   await apply('v2')
-  await hub.holdfast('delete', 'fleet', 'shop', '--yes')
+  await hub.holdfast('fleet', 'delete', 'shop', '--yes')
 })

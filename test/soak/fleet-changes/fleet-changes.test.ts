@@ -24,7 +24,7 @@ const minutes = 60_000
 const [older, newer] = kubernetes.supportedVersions
 const clusters = [east, west, hub]
 const placeOf = async (app: string) => (await appNamed(app)).copies.find(({ serves }) => serves).member
-const drained = async () => (await askJson(['get', 'fleets']))[0].drained
+const drained = async () => (await askJson(['fleet', 'list']))[0].drained
 const answers = async (member: string) =>
   (await kubectl(['get', '--raw', '/readyz', '--request-timeout=3s'], { cluster: member })).code === 0
 const kubeletsOf = async (cluster: string) =>
@@ -108,7 +108,7 @@ describe('kill-cluster', () => {
     const { child, done } = await cutOff(west)
     child.kill('SIGKILL')
     await done
-    const upgrade = await holdfast(['upgrade', 'fleet', 'shop', '--yes'])
+    const upgrade = await holdfast(['fleet', 'upgrade', 'shop', '--yes'])
 
     const stopped = await askJson(['drill', 'stop', '--fleet', 'shop'])
 
@@ -118,14 +118,14 @@ describe('kill-cluster', () => {
   })
 })
 
-describe('upgrade fleet', () => {
-  const upgrade = ['upgrade', 'fleet', 'shop', '--kubernetes-version', newer, '--leave-data-behind']
+describe('fleet upgrade', () => {
+  const upgrade = ['fleet', 'upgrade', 'shop', '--kubernetes-version', newer, '--leave-data-behind']
 
   test('a fleet with one member in service refuses the upgrade and the drill', async () => {
     await mustRun(['fleet', 'drain', 'shop', west, '--wait', '0'])
 
     const refusals = [
-      await holdfast(['upgrade', 'fleet', 'shop', '--yes']),
+      await holdfast(['fleet', 'upgrade', 'shop', '--yes']),
       await holdfast(['drill', 'run', 'kill-cluster', '-o', 'json']),
     ]
 

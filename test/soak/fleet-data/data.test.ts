@@ -47,15 +47,15 @@ test('a drain moves it only with the flag', async () => {
 })
 
 test('a restore of the hub brings the fleet into a state store that has lost it', async () => {
-  const [fleets, pods] = [await askJson(['get', 'fleets']), await podsOfDb()]
-  const backups = await askJson(['etcd', 'backup', 'now', hub])
+  const [fleets, pods] = [await askJson(['fleet', 'list']), await podsOfDb()]
+  const backups = await askJson(['backup', 'create', hub])
   const { id } = backups.find(({ etcd }) => etcd === 'main')
   rmSync(join(homeFolder, 'store', 'fleet_shop'), { recursive: true })
 
   await mustRun(['etcd', 'restore', id, '--name', hub, '--no-backup', '--yes'], 6 * minutes)
 
-  expect(await askJson(['get', 'fleets'])).toEqual(fleets)
-  console.log(await mustRun(['update', 'fleet', 'shop', '--yes'], 6 * minutes))
+  expect(await askJson(['fleet', 'list'])).toEqual(fleets)
+  console.log(await mustRun(['fleet', 'update', 'shop', '--yes'], 6 * minutes))
   await works()
   expect(await podsOfDb()).toEqual(pods)
 })

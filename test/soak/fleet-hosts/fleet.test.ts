@@ -23,8 +23,8 @@ const hostOf = (cluster: string) => bed.host(letters[cluster])
 const otherOnHosts = (member: string) => (member === 'east' ? 'west' : 'east')
 const shared = () => bed.address(100)
 const ask = async (...words: string[]) => JSON.parse(await bed.run([...words, '-o', 'json']))
-const works = () => bed.run(['validate', 'fleet', 'shop', '--wait', '3m'])
-const appNamed = async (name: string) => (await ask('get', 'apps')).find((one) => one.name === name)
+const works = () => bed.run(['fleet', 'validate', 'shop', '--wait', '3m'])
+const appNamed = async (name: string) => (await ask('fleet', 'apps')).find((one) => one.name === name)
 const placesOf = async (app: string) =>
   (await appNamed(app)).copies.filter(({ serves }) => serves).map(({ member }) => member)
 const clientOf = async (app: string) => startClient(app, (await appNamed(app)).addresses[0].address)
@@ -42,7 +42,7 @@ function apply(name: string, objects: object[], ...words: string[]) {
 
 afterEach(async ({ task }) => {
   if (task.result?.state !== 'fail') return
-  console.log((await bed.start(['validate', 'fleet', 'shop'])).said)
+  console.log((await bed.start(['fleet', 'validate', 'shop'])).said)
   for (const words of ['get pods', 'logs deployment/loop', 'logs deployment/engine --tail=30'])
     console.log(await onHub(...words.split(' ')).catch(String))
 })
@@ -105,7 +105,7 @@ test('a hub and two members on hosts share an address, and a foreign cluster joi
     ...['hub', 'east', 'west'].map((name) => createCluster(name, bed.computer)),
     createCluster('north', await bed.newFolder()),
   ])
-  const create = ['create', 'fleet', 'shop', '--hub=hub', '--members=east,west', '--yes']
+  const create = ['fleet', 'create', 'shop', '--hub=hub', '--members=east,west', '--yes']
   expect((await bed.start([...create, `--address=${hostOf('north').address}`])).said).toContain(
     'already used',
   )
@@ -114,8 +114,8 @@ test('a hub and two members on hosts share an address, and a foreign cluster joi
   await apply('all', appObjects('all', { hasClaim: false }), '--expose=all:80')
   await kubectl(hostOf('north'), 'create', 'namespace', 'all')
   const joining = [
-    'update',
     'fleet',
+    'update',
     'shop',
     `--members=east,west,north=${await kubeconfigOfNorth()}`,
     '--yes',
@@ -129,7 +129,7 @@ test('a hub and two members on hosts share an address, and a foreign cluster joi
   await apply('one', appObjects('one', { hasClaim: false }), '--clusters=1', '--expose=one:80')
 
   const said = await works()
-  console.log(said, await bed.run(['get', 'apps']))
+  console.log(said, await bed.run(['fleet', 'apps']))
   expect(said).toContain('can lose 2 more clusters')
   expect((await appNamed('all')).addresses).toMatchObject([{ address: `${shared()}:80` }])
   const pods = await Promise.all(
@@ -142,7 +142,7 @@ test('a hub and two members on hosts share an address, and a foreign cluster joi
     )
     expect(answered).toEqual(new Set(pods))
   })
-  expect(await ask('update', 'fleet', 'shop')).toMatchObject({ steps: [] })
+  expect(await ask('fleet', 'update', 'shop')).toMatchObject({ steps: [] })
 })
 
 test('a drain fails no request', async () => {
@@ -239,7 +239,7 @@ test('a restored hub touches nothing, and then takes over what runs', { timeout:
   const [from] = await placesOf('one')
   await bed.run(['fleet', 'drain', 'shop', from, '--wait=0'])
   // In the middle of a move, and another one follows.
-  const [{ id }] = await ask('etcd', 'backup', 'now', 'hub')
+  const [{ id }] = await ask('backup', 'create', 'hub')
   await works()
   await bed.run(['fleet', 'undrain', 'shop', from])
   await bed.run(['fleet', 'drain', 'shop', ...(await placesOf('one'))])
@@ -247,12 +247,12 @@ test('a restored hub touches nothing, and then takes over what runs', { timeout:
   const [stop, pod] = [await clientOf('one'), await podsOn(place, 'one')]
 
   await bed.run(['etcd', 'restore', id, '--name=hub', '--yes'])
-  expect(await bed.start(['validate', 'fleet', 'shop'])).toMatchObject({
+  expect(await bed.start(['fleet', 'validate', 'shop'])).toMatchObject({
     code: 3,
     out: expect.stringContaining('was restored'),
   })
-  console.log(await bed.run(['update', 'fleet', 'shop', '--yes']))
-  for (const member of (await ask('get', 'fleets'))[0].drained)
+  console.log(await bed.run(['fleet', 'update', 'shop', '--yes']))
+  for (const member of (await ask('fleet', 'list'))[0].drained)
     await bed.run(['fleet', 'undrain', 'shop', member])
 
   await works()
@@ -260,20 +260,20 @@ test('a restored hub touches nothing, and then takes over what runs', { timeout:
   expect([await placesOf('one'), await podsOn(place, 'one')]).toEqual([[place], pod])
 })
 
-test('`update fleet` repairs a deleted workload and a stopped front door', async () => {
+test('`fleet update` repairs a deleted workload and a stopped front door', async () => {
   const pod = await podsOn('east', 'all')
   await kubectl(hostOf('north'), 'delete', 'deployment', 'all', '--namespace=all')
   await sh(hostOf((await hasAddress('east')) ? 'west' : 'east'), 'systemctl stop holdfast-front-door')
-  expect((await bed.start(['validate', 'fleet', 'shop'])).code).toBe(3)
+  expect((await bed.start(['fleet', 'validate', 'shop'])).code).toBe(3)
 
-  await bed.run(['update', 'fleet', 'shop', '--yes'])
+  await bed.run(['fleet', 'update', 'shop', '--yes'])
 
   await works()
   expect(await podsOn('east', 'all')).toBe(pod)
 })
 
 test('deleting the fleet leaves nothing on the hosts', async () => {
-  await bed.run(['delete', 'fleet', 'shop', '--yes'])
+  await bed.run(['fleet', 'delete', 'shop', '--yes'])
 
   for (const member of ['east', 'west']) {
     expect(await hasAddress(member)).toBe(false)

@@ -86,7 +86,7 @@ test(
     await eventually('it answers', 10_000, async () =>
       expect(await podNames()).toContain((await (await fetch(`http://${address}/`)).text()).trim()),
     )
-    expect(await askJson(['update', 'fleet', 'shop'])).toMatchObject({ steps: [] })
+    expect(await askJson(['fleet', 'update', 'shop'])).toMatchObject({ steps: [] })
   },
   20 * minutes,
 )
@@ -95,7 +95,7 @@ test('the web UI shows what the commands say, and drains a member', () =>
   expectPageShowsFleet({ drains: east }))
 
 test('bad input changes nothing', async () => {
-  const before = await askJson(['get', 'fleets'])
+  const before = await askJson(['fleet', 'list'])
   const [namespace, , , deployment] = appObjects('bad')
   const taken = {
     apiVersion: 'v1',
@@ -115,13 +115,13 @@ test('bad input changes nothing', async () => {
     [() => apply('bad', [taken, deployment]), 'already has this object'],
     [() => apply('bad', appObjects('bad'), '--clusters', '3'), '3 of 2 members'],
     [() => holdfast(['fleet', 'drain', 'shop', 'north']), 'no member'],
-    [() => holdfast(['update', 'fleet', 'shop', '--members', west, '--yes']), 'still runs both'],
+    [() => holdfast(['fleet', 'update', 'shop', '--members', west, '--yes']), 'still runs both'],
   ]
 
   for (const [run, text] of refusals)
     expect(await run()).toMatchObject({ code: 2, err: expect.stringContaining(text) })
 
-  expect(await askJson(['get', 'fleets'])).toEqual(before)
+  expect(await askJson(['fleet', 'list'])).toEqual(before)
 })
 
 test('a new version replaces the old one’s fields, and a broken one is no success', async () => {
@@ -189,7 +189,7 @@ test('a member dies: its application moves, and it gets what it missed when it r
     expect(await placeOf('one')).toBe(otherThan(victim)),
   )
   await succeeds(apply('both', appObjects('both', { version: 'v2' }), '--wait', '0'))
-  const { code, out } = await holdfast(['validate', 'fleet', 'shop'])
+  const { code, out } = await holdfast(['fleet', 'validate', 'shop'])
   expect([code, out]).toEqual([3, expect.stringContaining('cannot lose another cluster')])
   expect((await holdfast(['fleet', 'delete', 'app', 'shop', 'one', '--yes'])).code).toBe(3)
   expect((await one('killed')).longestGapMs).toBeLessThan(90_000)
@@ -260,7 +260,7 @@ test('the loop renews a token that ends soon', async () => {
   await eventually('it is renewed', minutes, async () =>
     expect((await read()).users[0].user.token).not.toBe(short.trim()),
   )
-  expect(await askJson(['update', 'fleet', 'shop'])).toMatchObject({ steps: [] })
+  expect(await askJson(['fleet', 'update', 'shop'])).toMatchObject({ steps: [] })
 })
 
 test('the hub is lost: no request fails, and a new hub restarts nothing', async () => {
@@ -271,7 +271,7 @@ test('the hub is lost: no request fails, and a new hub restarts nothing', async 
   expect((await appNamed('one')).copies).toMatchObject([{ serves: true }])
   presentHub = 'shop-next'
   await mustRun(['up', presentHub, ...oneMachine])
-  await mustRun(['update', 'fleet', 'shop', '--hub', presentHub, '--yes'], 6 * minutes)
+  await mustRun(['fleet', 'update', 'shop', '--hub', presentHub, '--yes'], 6 * minutes)
   await works()
 
   await throughout(35_000, async () => expect(await podNames()).toEqual(pods))
@@ -307,9 +307,9 @@ test('a fleet with a dead member is deleted, and its application keeps running',
   const pods = await podsOn(west, 'both')
   await mustRun(['delete', 'cluster', east, '--yes'])
 
-  await mustRun(['delete', 'fleet', 'shop', '--yes'])
+  await mustRun(['fleet', 'delete', 'shop', '--yes'])
 
-  expect(await askJson(['get', 'fleets'])).toEqual([])
+  expect(await askJson(['fleet', 'list'])).toEqual([])
   expect(existsSync(join(homeFolder, 'local/fleets'))).toBe(false)
   expect(await statusOn(presentHub, '/api/v1/namespaces/holdfast-fleet')).toBe(404)
   expect(await statusOn(west, '/api/v1/namespaces/kube-system/serviceaccounts/holdfast-fleet-shop')).toBe(404)

@@ -34,9 +34,9 @@ const card = (page, name: string) => page.getByRole('article', { name, exact: tr
 
 async function compareWithCommands(page): Promise<void> {
   const { margin, checks } = JSON.parse(
-    (await holdfast(['validate', 'fleet', 'shop', '--output', 'json'])).out,
+    (await holdfast(['fleet', 'validate', 'shop', '--output', 'json'])).out,
   )
-  const apps = await askJson(['get', 'apps', '--fleet', 'shop'])
+  const apps = await askJson(['fleet', 'apps', '--fleet', 'shop'])
   const words = margin > 0 ? `Can lose ${margin} more cluster` : 'Cannot lose another cluster'
   const allServe = apps.every(({ copies }) => copies.some(({ serves }) => serves))
   await headline(page, new RegExp(allServe ? `^${words}` : '^No '))

@@ -24,9 +24,9 @@ export function fileWith(objects: object[]): string {
 export const apply = (name: string, objects: object[], ...words: string[]) =>
   holdfast(['fleet', 'apply', 'shop', '--app', name, '-f', fileWith(objects), ...words], 400_000)
 
-export const works = () => mustRun(['validate', 'fleet', 'shop', '--wait', '3m'])
+export const works = () => mustRun(['fleet', 'validate', 'shop', '--wait', '3m'])
 export const appNamed = async (name: string) =>
-  (await askJson(['get', 'apps'])).find((one) => one.name === name)
+  (await askJson(['fleet', 'apps'])).find((one) => one.name === name)
 
 export const podsOn = async (member: string, app: string) =>
   (await get(targetOf(member), `/api/v1/namespaces/${app}/pods`)).items
@@ -107,7 +107,7 @@ export async function serveChart(chart: string) {
 /** The next file would inherit a fleet that stays. */
 export async function deleteShop(): Promise<void> {
   try {
-    await mustRun(['delete', 'fleet', 'shop', '--yes'])
+    await mustRun(['fleet', 'delete', 'shop', '--yes'])
   } finally {
     for (const cluster of [hub, east, west])
       await holdfast(['delete', 'cluster', cluster, '--yes', '--delete-data'])

@@ -76,7 +76,7 @@ test('new masters write an audit log, the first cannot found etcd, and all of th
   expect(await etcdFlags('a')).toContain('--initial-cluster-state=existing')
   expect((await podsOf('router')).filter((uid) => routers.includes(uid))).toEqual([])
 
-  await run(['convert', 'shop', '--undo', '--yes'])
+  await run(['host', 'convert', 'shop', '--undo', '--yes'])
 
   await expectNoOutage()
   expect(await stateOf(host('a'), bed.hosts)).toEqual(before)

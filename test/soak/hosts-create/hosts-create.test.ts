@@ -175,7 +175,7 @@ test('agents take backups and renew certificates automatically', async () => {
     'a master has a backup',
     120_000,
     async () =>
-      expect(JSON.parse(await holdfast('etcd', 'backups', 'farm', '-o', 'json'))).toContainEqual(
+      expect(JSON.parse(await holdfast('backup', 'list', 'farm', '-o', 'json'))).toContainEqual(
         expect.objectContaining({
           manual: false,
           onMaster: expect.any(String),
@@ -211,7 +211,7 @@ test('the address that masters share moves to another one, and only one has it',
 
 test('a backup replaces the data of all masters, although the command is killed', async () => {
   await addConfigMap('early')
-  const [{ id }] = JSON.parse(await holdfast('etcd', 'backup', 'now', 'farm', '-o', 'json'))
+  const [{ id }] = JSON.parse(await holdfast('backup', 'create', 'farm', '-o', 'json'))
   await addConfigMap('late')
   const words = ['etcd', 'restore', id, '--name', 'farm', '--yes']
   await bed.killAt(words, 'Start the control planes')
@@ -259,9 +259,9 @@ test('after all hosts are lost, `restore` creates the cluster on new ones from a
   await holdfast('export', 'kubeconfig', 'farm')
   const leaked = { ...targetOf('farm', join(bed.computer, 'config')), server: target.server }
   await get(leaked, '/api/v1/nodes')
-  const [{ id }] = JSON.parse(await holdfast('etcd', 'backup', 'now', 'farm', '-o', 'json'))
+  const [{ id }] = JSON.parse(await holdfast('backup', 'create', 'farm', '-o', 'json'))
   await holdfast('certs', 'revoke-kubeconfigs', 'farm')
-  await holdfast('etcd', 'backup', 'now', 'farm')
+  await holdfast('backup', 'create', 'farm')
   const lost = bed.computer
   await bed.replaceHosts('abc')
   bed.computer = await bed.newFolder()
@@ -292,7 +292,7 @@ test('after all hosts are lost, `restore` creates the cluster on new ones from a
 })
 
 test('`release` removes the agent, and pods have their network after a restart', async () => {
-  await holdfast('release', 'farm', '--yes')
+  await holdfast('host', 'release', 'farm', '--yes')
   await restartHost(bed.home, host('a'))
 
   await expectReporting(target)

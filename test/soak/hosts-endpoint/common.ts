@@ -20,7 +20,7 @@ export async function changeSpec(bed: Bed, fields: object): Promise<void> {
 }
 
 export async function adopt(bed: Bed, address: string): Promise<void> {
-  console.log(await bed.run(bed.adoption().with(1, `admin@${address}`)))
+  console.log(await bed.run(bed.adoption().with(2, `admin@${address}`)))
   await changeSpec(bed, { repair: { after: '30s', boot: '30s' } })
 }
 

@@ -158,7 +158,7 @@ test.each(['per-node', 'vip', 'nginx', 'external'] as const)(
     ]
     const signal = (name: string) => host('b').host.run(['sh', '-c', `kill -${name} $(pidof kube-apiserver)`])
     try {
-      await run(['convert', 'shop', '--balancer', kind + value, '--yes'])
+      await run(['host', 'convert', 'shop', '--balancer', kind + value, '--yes'])
 
       for (const name of ['STOP', 'KILL']) {
         await signal(name)
@@ -172,7 +172,7 @@ test.each(['per-node', 'vip', 'nginx', 'external'] as const)(
       }
 
       await works()
-      if (kind === 'external') await run(['convert', 'shop', '--balancer', 'per-node', '--yes'])
+      if (kind === 'external') await run(['host', 'convert', 'shop', '--balancer', 'per-node', '--yes'])
     } finally {
       await signal('CONT').catch(() => {})
       mine.close()

@@ -90,7 +90,7 @@ afterAll(() => server?.stop())
 
 test('another workstation undoes a conversion, and the first one does not repeat it by accident', async () => {
   await first.adopt('a', '--cluster=shop')
-  await first.run(['host', ...convertTo('a')])
+  await first.run([...convertTo('a')])
 
   await second.adopt('a')
   await second.run(['host', 'convert', 'shop', '--undo', '--yes'])
@@ -102,7 +102,7 @@ test('another workstation undoes a conversion, and the first one does not repeat
 })
 
 test('a workstation with an old spec takes the new one, with its masters, destination and secrets', async () => {
-  await first.run(['host', ...convertTo('abc'), '--spares=host-d'])
+  await first.run([...convertTo('abc'), '--spares=host-d'])
   expect((await first.run(['validate', 'cluster', 'shop', '--quick', '--wait=2m'])).said).toMatch(/off-site/)
   const env = { ...bucketKey, MOTD: 'only-the-first-has-this' }
   const planned = await first.edit((spec) => {
@@ -313,7 +313,7 @@ test('a new workstation restores an old backup, and that does not rewind the spe
 
 test('the only master loses its data, and a former master still has it', async () => {
   await kubectl(host('a'), 'create', 'configmap', 'after-every-backup')
-  await second.run(['host', ...convertTo('a'), '--spares=none'])
+  await second.run([...convertTo('a'), '--spares=none'])
   await onPool(`test ! -e ${specFile}`, 'bcd')
   await sh(host('a'), 'rm -rf /var/lib/etcd/* /var/lib/holdfast/etcd-2*; pkill -KILL -x etcd')
 

@@ -14,7 +14,7 @@ export function bedWithBucket(letters: string) {
     keyFile: '',
     /** The command that protects the cluster on `host-a` as `shop`, without `--yes`. Later flags win. */
     protection: (...flags: string[]): string[] => [
-      ...['host', 'protect', ...bed.adoption().slice(1)],
+      ...bed.adoption().with(1, 'protect'),
       ...[`--backups=${bucket}`, `--endpoint=${bed.server.endpoint}`, `--key=${bed.keyFile}`, ...flags],
     ],
   })

@@ -171,7 +171,7 @@ test('agents defragment etcd and restart an apiserver that hangs, which `validat
 test('a backup of a full etcd 3.5 is restored, but not while a disk is too full', async () => {
   await write('early')
   await raiseAlarm()
-  const [{ id, etcdVersion }] = JSON.parse(await run(['etcd', 'backup', 'now', 'shop', '--output=json']))
+  const [{ id, etcdVersion }] = JSON.parse(await run(['backup', 'create', 'shop', '--output=json']))
   await run(['etcd', 'defrag', 'shop'])
   await write('late')
   const restore = ['etcd', 'restore', id, '--name=shop', '--yes']
@@ -189,7 +189,7 @@ test('a backup of a full etcd 3.5 is restored, but not while a disk is too full'
 })
 
 test('every host restarts, and the cluster runs on without Holdfast', async () => {
-  await run(['release', 'shop', '--yes'])
+  await run(['host', 'release', 'shop', '--yes'])
   expect(JSON.stringify(await nodes(old))).not.toContain(reportAnnotation)
   await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))
 

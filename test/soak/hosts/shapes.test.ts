@@ -21,7 +21,7 @@ const { start, run, host } = bed
 let old: Target
 
 const convert = convertTo('abc')
-const undo = ['convert', 'shop', '--undo', '--yes']
+const undo = ['host', 'convert', 'shop', '--undo', '--yes']
 const state = () => stateOf(host('a'), bed.hosts)
 const onAll = (script: string) => Promise.all(bed.hosts.map((one) => sh(one, script)))
 
@@ -55,7 +55,7 @@ test('a master with expired certificates is adopted through an alias of SSH', as
     'for name in apiserver admin.conf scheduler.conf; do kubeadm certs renew $name --config /root/changed.yaml; done; sleep 2',
     (text) => text.replace('"kind":"ClusterConfiguration"', '$&,"certificateValidityPeriod":"1s"'),
   )
-  const adopt = ['adopt', 'boss', '--name=shop', '--accept-new-host-keys']
+  const adopt = ['host', 'adopt', 'boss', '--name=shop', '--accept-new-host-keys']
 
   expect(await start(adopt)).toMatchObject({ code: 0, said: expect.stringContaining('have expired') })
   const said = await run([...adopt, '--renew-certificates'])

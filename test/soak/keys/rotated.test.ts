@@ -86,7 +86,7 @@ beforeAll(async () => {
   const type = 'kubernetes.io/service-account-token'
   await ensure(former, `${core}/secrets`, { metadata: { name: 'lasting', annotations }, type })
   oldToken = await eventually('a token', 30_000, tokenInSecret)
-  ;[backup] = await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName])
+  ;[backup] = await askJson<Backup[]>(['backup', 'create', clusterName])
 })
 
 test('the key for service accounts is replaced, although the command is killed', { timeout }, async () => {

@@ -37,13 +37,13 @@ test('an operator without root, /proc and GNU’s programs makes a cluster on ho
   const { address, identityFile = '' } = hosts[0]?.ssh ?? {}
   const key = computer.give('key', readFileSync(identityFile, 'utf8'))
 
-  await run('adopt', `admin@${address}`, '--identity', key, '--accept-new-host-keys')
-  await run('convert', '--masters', 'host-a,host-b,host-c', '--yes')
+  await run('host', 'adopt', `admin@${address}`, '--identity', key, '--accept-new-host-keys')
+  await run('host', 'convert', '--masters', 'host-a,host-b,host-c', '--yes')
   await run('export backup-key')
   await run('validate cluster', '--wait', '2m')
   await run('export kubeconfig')
-  await run('etcd backup now')
-  await run('etcd backups')
+  await run('backup create')
+  await run('backup list')
   await run('get machines')
   await run('component status')
   await run('certs list')

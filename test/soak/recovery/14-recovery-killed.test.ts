@@ -50,7 +50,7 @@ describe('killed at each step, the same command completes', () => {
     const write = (name: string) =>
       ensure(target, configMaps, { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name } })
     await write('before')
-    const taken = await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName])
+    const taken = await askJson<Backup[]>(['backup', 'create', clusterName])
     await write('after')
     const { id } = defined(
       taken.find(({ etcd }) => etcd === 'main'),

@@ -120,7 +120,7 @@ test('new masters get the settings with the manifests of the first', async () =>
   await declare('a', first)
   await bed.run(update)
 
-  await bed.run(['convert', 'farm', '--masters=host-a,host-b,host-c', '--yes'])
+  await bed.run(['host', 'convert', 'farm', '--masters=host-a,host-b,host-c', '--yes'])
 
   expect(await manifest('c', 'kube-apiserver')).toContain('--audit-log-maxage=7')
   await expectNoSteps()

@@ -80,7 +80,7 @@ test('the only master crashes with a flag: reverting repairs it, and a backup fr
     code: 3,
     err: expect.stringContaining('invalid audit log mode'),
   })
-  const [{ id }] = await askJson(['etcd', 'backup', 'now', name])
+  const [{ id }] = await askJson(['backup', 'create', name])
 
   await declareFlags({ 'event-ttl': '2h' })
   await mustRun(roll, limitMs)

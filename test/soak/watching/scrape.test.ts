@@ -44,7 +44,7 @@ async function start(program: string, at: string, own: string, ...words: string[
 
 beforeAll(async () => {
   await sharedCluster()
-  await mustRun(['etcd', 'backup', 'now', clusterName])
+  await mustRun(['backup', 'create', clusterName])
   console.log(`before the first scrape, agents use ${await agentsKb()} kB`)
   await start(await condaPrometheus(), address, folder)
 })

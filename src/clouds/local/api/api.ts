@@ -44,7 +44,7 @@ export function machineApi(calls: MachineCalls): ApiHandler {
         return await calls.backups.list()
       case 'POST /backups':
         return await calls.backups.add(body)
-      // Feature probe: earlier releases do not have this call, and accept a snapshot only in parts.
+      // Running agents of earlier releases ask this first, or send their snapshots in parts.
       case 'GET /backups/snapshot':
         return undefined
       case 'PUT /backups/snapshot':

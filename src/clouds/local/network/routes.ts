@@ -35,18 +35,3 @@ export function parseRoutes(json: string): HostRoute[] {
   }
   return routes
 }
-
-/** First and last address of an IPv4 CIDR as numbers. An invalid CIDR gives NaN, which overlaps nothing. */
-export function rangeOf(cidr: string): { first: number; last: number } {
-  const [base = '', length = '32'] = cidr.split('/')
-  const size = 2 ** (32 - Number(length))
-  const address = base.split('.').reduce((sum, part) => sum * 256 + Number(part), 0)
-  const first = Math.floor(address / size) * size
-  return { first, last: first + size - 1 }
-}
-
-export function overlaps(one: string, other: string): boolean {
-  const a = rangeOf(one)
-  const b = rangeOf(other)
-  return a.first <= b.last && b.first <= a.last
-}

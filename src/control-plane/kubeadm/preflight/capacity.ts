@@ -1,26 +1,13 @@
 import { error, type Problem } from '../../../base/errors.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
-import type { Node, Pod, PodSpec } from '../../../kube/api/objects.ts'
-import { parseQuantity } from '../../../kube/api/quantity.ts'
+import type { Node, Pod } from '../../../kube/api/objects.ts'
 import { nodePath } from '../../../kube/kubeadm/nodes.ts'
 import { type Manifests, parsePod } from '../../../kube/kubeadm/static-pod.ts'
-
-const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
-
-/** Init containers run one at a time, except for sidecars. */
-function requestOf({ spec = { containers: [] } }: Pod, resource: string): number {
-  if (resource === 'pods') return 1
-  const { containers = [], initContainers = [], overhead } = spec
-  const of = ({ resources }: Pick<PodSpec, 'resources'>): number =>
-    parseQuantity(resources?.requests?.[resource])
-  const sidecars = initContainers.filter(({ restartPolicy }) => restartPolicy === 'Always')
-  const running = sum([...containers, ...sidecars].map(of))
-  return Math.max(of(spec), running, ...initContainers.map(of)) + parseQuantity(overhead?.[resource])
-}
+import { combine, parseResources, requestsOf } from '../../../kube/scheduling/resources.ts'
 
 const amounts: Record<string, (amount: number) => string> = {
-  cpu: (cores) => `${Math.round(cores * 1000)}m of CPU`,
+  cpu: (millicores) => `${millicores}m of CPU`,
   memory: (bytes) => `${Math.ceil(bytes / 2 ** 20)} MiB of memory`,
   pods: (count) => `${count} pod ${count === 1 ? 'slot' : 'slots'}`,
 }
@@ -39,11 +26,11 @@ export async function capacityProblems(
   await api.each<Pod>(`/api/v1/pods?${new URLSearchParams({ fieldSelector })}`, (pod) => {
     if (!started.includes(pod.metadata?.name ?? '')) pods.push(pod)
   })
+  const requested = combine(pods.map(({ spec }) => requestsOf(spec ?? {})))
+  const allocatable = parseResources(status?.allocatable)
   const lacking = Object.entries(amounts).flatMap(([resource, show]) => {
-    const allocatable = parseQuantity(status?.allocatable?.[resource] ?? Infinity)
-    const excess = sum(pods.map((pod) => requestOf(pod, resource))) - allocatable
-    // Sums of millicores are not exact.
-    return excess > 1e-6 ? show(excess) : []
+    const excess = (requested[resource] ?? 0) - (allocatable[resource] ?? Infinity)
+    return excess > 0 ? show(excess) : []
   })
   if (lacking.length === 0) return []
   return [

@@ -1,12 +1,9 @@
-import type { Problem } from '../../../base/errors.ts'
-import { lostSettings } from '../../../core/plan/consent.ts'
 import { CLUSTER_SETTINGS } from '../../../spec/settings/types.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { writeCluster } from '../../../spec/write.ts'
 import type { Revision, SpecContent } from '../host/revision.ts'
 import { type AgentSettings, clusterIn } from '../host/settings.ts'
 import type { HostCopy } from './copies.ts'
-import { describeChange, specChanges } from './fields.ts'
 
 /** Releases without revisions left a copy of the spec only in the agents' settings. Pure. */
 
@@ -52,20 +49,4 @@ export function legacyRevision(settings: AgentSettings, known: SpecContent): Rev
     destination,
     backupKeys,
   })
-}
-
-/** Such a release still applies its own copy of the spec. A plan must not revert its changes silently. */
-export function legacyChangeProblems(copies: readonly HostCopy[], desired: SpecContent): Problem[] {
-  const settings = legacySettings(copies.filter(({ revision }) => revision))
-  const changes = settings
-    ? specChanges(clusterIn(legacyRevision(settings, desired)), clusterIn(desired))
-    : []
-  if (changes.length === 0) return []
-  return [
-    lostSettings(
-      'cluster',
-      `an earlier Holdfast release has applied its own copy of the spec. This plan overrides it: ${changes.map((change) => describeChange(change)).join('; ')}`,
-      'To keep such a change, add it with `holdfast edit cluster`. Upgrade Holdfast on every workstation.',
-    ),
-  ]
 }

@@ -24,7 +24,6 @@ import { type HostCopy, writeCopy } from './copies.ts'
 import { describeRevision, isSameRevision } from './decide.ts'
 import { backupKeyPath, contentChanges, describeChange, referencePath } from './fields.ts'
 import { appliedFile, fileOf, formerValueEntries, isBehind, numberedAuthors } from './history.ts'
-import { legacyChangeProblems } from './legacy.ts'
 import { followMoves, type Move, movePath } from './moves.ts'
 import { type SpecSurvey, type SyncContext, surveySpec } from './sync.ts'
 
@@ -83,7 +82,7 @@ export async function planRevision(
   declaration: Declaration,
   planned: Pick<SpecContent, 'destination'> | undefined,
 ): Promise<{ steps: PlanStep[]; problems: Problem[] }> {
-  const { cache, own } = survey
+  const { cache } = survey
   const { base } = cache
   const content = { ...(await localContent(store, declaration, base)), ...planned }
   const [hasKey, pool] = [await store.get(keys.backupKey(declaration.cluster.metadata.name)), poolIn(content)]
@@ -93,7 +92,7 @@ export async function planRevision(
   ]
   if (changes.length === 0 && hasCaughtUp(cache, content))
     changes.push("no field changes; records that the file has the other operators' changes")
-  const problems = [...staleReferenceProblems(survey, content), ...legacyChangeProblems(own, content)]
+  const problems = staleReferenceProblems(survey, content)
   const step = (hosts: readonly string[], reason: string): PlanStep[] =>
     hosts.length > 0 ? [{ action: 'store-spec', where: `spec on ${hosts.join(', ')}`, reason, changes }] : []
   if (!base?.revision) return { problems, steps: step(pool, 'stores revision 1') }
@@ -163,10 +162,9 @@ export function publishMoves(context: SyncContext, name: string, moves: readonly
 }
 
 /** With --yes, the plan is only printed at the end, and a rerun after a failure no longer has these changes. */
-function announce({ report }: SyncContext, { cache: { base }, local, own }: SpecSurvey): void {
+function announce({ report }: SyncContext, { cache: { base }, local }: SpecSurvey): void {
   for (const change of base ? contentChanges(base, local) : [])
     report({ type: 'note', message: `  ${describeChange(change, base?.authors)}` })
-  for (const { message } of legacyChangeProblems(own, local)) warn(report, message)
 }
 
 /** A majority of the hosts is enough, so that a master with a broken disk can still be replaced. */
