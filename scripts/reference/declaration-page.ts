@@ -40,7 +40,7 @@ Once a cluster exists, you cannot change its name, \`cloud\`, \`networking\`, \`
 
 ## Files
 
-Repeat \`-f\` for several files, or pass a directory to read its \`.yaml\`, \`.yml\` and \`.json\` files. They can be in UTF-8 or UTF-16, with any
+Repeat \`-f\` for several files, or pass a directory to read its \`.yaml\`, \`.yml\` and \`.json\` files. They can be in UTF-8, or in UTF-16 with a byte order mark, with any
 line endings, and use anchors and merge keys. At most 20 problems are shown; \`-o json\` lists them all.
 
 Together they are limited to ${inputLimits.bytes / 2 ** 20} MiB and ${inputLimits.groups} groups. Fields can be nested ${inputLimits.levels} levels deep, and a list or mapping can have

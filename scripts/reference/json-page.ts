@@ -10,7 +10,7 @@ with \`?\` may be missing. Times are RFC 3339 strings.
 Fields keep their names and meanings. New releases may add fields, and values such as a step's \`action\`, so ignore those that
 you do not recognize. The wording of \`message\`, \`reason\`, \`remedy\` and \`title\` may change.
 
-[Older spellings](commands.md#older-spellings) of a command print the same output.`
+`
 
 /** @param source the text of src/cli/json-output.ts */
 export function jsonPage(source: string): string {

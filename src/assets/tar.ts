@@ -3,6 +3,7 @@ import { mkdir, open, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { pipeline } from 'node:stream'
 import { createGzip } from 'node:zlib'
+import { Header } from 'tar/core'
 import { writeOutputFiles } from '../base/system/output-files.ts'
 
 /** One entry of a tar. Its content can be read more than once and is always the same. */
@@ -39,8 +40,8 @@ export async function fileEntry(path: string, source: string, mode = 0o644): Pro
 }
 
 /**
- * Writes a reproducible POSIX ustar archive: timestamps, owners and file system order do not affect it. Paths are
- * limited to 100 bytes and files to 8 GiB.
+ * Writes a reproducible POSIX ustar archive: timestamps, owners and file system order do not affect it. File
+ * names are limited to 100 bytes of ASCII, and files to 8 GiB.
  */
 export async function* writeTar(entries: readonly TarEntry[]): AsyncGenerator<Uint8Array> {
   for (const entry of entries) {
@@ -94,32 +95,24 @@ export const tarSize = (entries: readonly TarEntry[]): number =>
 
 const padding = (size: number): number => (blockBytes - (size % blockBytes)) % blockBytes
 
-const typeFlags = { file: '0', symlink: '2', directory: '5' } as const
+const types = { file: 'File', symlink: 'SymbolicLink', directory: 'Directory' } as const
+const modes = { file: 0o644, symlink: 0o777, directory: 0o755 }
 
-function header(entry: TarEntry): Buffer {
-  const path = entry.kind === 'directory' ? `${entry.path.replace(/\/$/, '')}/` : entry.path
-  const target = entry.kind === 'symlink' ? entry.target : ''
-  if (Buffer.byteLength(path) > 100 || Buffer.byteLength(target) > 100) {
-    throw new Error(`${path} is too long for a tar header`)
-  }
-  const mode = entry.kind === 'symlink' ? 0o777 : (entry.mode ?? (entry.kind === 'directory' ? 0o755 : 0o644))
+function header(entry: TarEntry): Uint8Array {
   const block = Buffer.alloc(blockBytes)
-  block.write(path, 0)
-  block.write(octal(mode, 7), 100)
-  block.write(octal(0, 7), 108)
-  block.write(octal(0, 7), 116)
-  block.write(octal(entry.kind === 'file' ? entry.size : 0, 11), 124)
-  block.write(octal(0, 11), 136)
-  block.write('        ', 148)
-  block.write(typeFlags[entry.kind], 156)
-  block.write(target, 157)
-  block.write('ustar\x0000', 257, 'latin1')
-  const sum = block.reduce((total, byte) => total + byte, 0)
-  block.write(`${octal(sum, 6)}\0 `, 148, 'latin1')
+  const isTooLong = new Header({
+    type: types[entry.kind],
+    path: entry.kind === 'directory' ? entry.path.replace(/\/?$/, '/') : entry.path,
+    mode: (entry.kind === 'symlink' ? undefined : entry.mode) ?? modes[entry.kind],
+    size: entry.kind === 'file' ? entry.size : 0,
+    linkpath: entry.kind === 'symlink' ? entry.target : '',
+    uid: 0,
+    gid: 0,
+    mtime: new Date(0),
+  }).encode(block)
+  if (isTooLong) throw new Error(`${entry.path} does not fit into a tar header`)
   return block
 }
-
-const octal = (value: number, digits: number): string => value.toString(8).padStart(digits, '0')
 
 /** Where a file's content is in a tar, in bytes. */
 export interface TarExtent {
@@ -139,23 +132,14 @@ export async function readTarIndex(file: string): Promise<Map<string, TarExtent>
       if (bytesRead < blockBytes) throw new Error('it is truncated')
       if (block.every((byte) => byte === 0)) return places
       if (block.toString('latin1', 257, 262) !== 'ustar') throw new Error('it is not a tar file')
-      if (!hasValidChecksum(block)) throw new Error(`corrupt header at byte ${at}`)
-      const size = Number.parseInt(block.toString('latin1', 124, 135), 8)
+      const { cksumValid, type, path = '', size = 0 } = new Header(block)
+      if (!cksumValid) throw new Error(`corrupt header at byte ${at}`)
       const offset = at + blockBytes
-      if (!Number.isSafeInteger(size) || size < 0 || offset + size > end) throw new Error('it is truncated')
-      const name = block.toString('utf8', 0, 100).replace(/\0.*$/s, '')
-      if (block.toString('latin1', 156, 157) === '0') places.set(name, { offset, size })
-      at = offset + Math.ceil(size / blockBytes) * blockBytes
+      if (size < 0 || offset + size > end) throw new Error('it is truncated')
+      if (type === 'File') places.set(path, { offset, size })
+      at = offset + size + padding(size)
     }
   } finally {
     await handle.close()
   }
-}
-
-/** The sum of a header's bytes, with spaces in place of the checksum itself. */
-function hasValidChecksum(header: Buffer): boolean {
-  const sum = Buffer.from(header)
-    .fill(' ', 148, 156)
-    .reduce((total, byte) => total + byte, 0)
-  return sum === Number.parseInt(header.toString('latin1', 148, 156), 8)
 }

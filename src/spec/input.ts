@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js'
 import { InvalidInputError } from '../base/errors.ts'
 
 /** The text of one file. */
@@ -26,30 +27,26 @@ export const namesOf = (sources: readonly Source[]): string =>
     ? `${sources[0]?.file} and ${sources.length - 1} more files`
     : sources.map(({ file }) => file).join(', ')
 
-/** PowerShell's `>` writes UTF-16. Without a byte order mark, the zeros of the first characters show the encoding. */
-export function wideEncodingOf(bytes: Uint8Array): 'utf-16le' | 'utf-16be' | 'utf-32' | undefined {
-  const start = Buffer.from(bytes.subarray(0, 4)).toString('hex')
-  if (/^(fffe0000|0000feff|..000000|000000..)/.test(start)) return 'utf-32'
-  if (/^(fffe|..00)/.test(start)) return 'utf-16le'
-  return /^(feff|00)/.test(start) ? 'utf-16be' : undefined
-}
-
 /**
- * Reads UTF-8 and UTF-16. The text has no byte order mark, and its lines end with a line feed.
+ * Reads UTF-8, and UTF-16 with a byte order mark, which PowerShell's `>` writes. The text has no such mark.
  * @throws InvalidInputError for other encodings, which would silently corrupt characters
  */
-export function decodeInput(bytes: Uint8Array, file: string): Source {
+export function decodeText(bytes: Uint8Array, file: string): string {
   const refuse = (what: string): never => {
     throw new InvalidInputError(`${file} ${what}`, [], 'Save it as UTF-8 text. Nothing was changed.')
   }
-  const encoding = wideEncodingOf(bytes) ?? 'utf-8'
-  if (encoding === 'utf-32') refuse('is in UTF-32')
-  const text = new TextDecoder(encoding).decode(bytes).replaceAll(/\r\n?/g, '\n')
-  if (text.includes('\0')) refuse('is not a text file')
-  if (encoding === 'utf-8' ? !isUtf8(bytes) : text.includes('\ufffd')) {
-    const line = text.slice(0, text.indexOf('\ufffd')).split('\n').length
-    const guess = encoding === 'utf-8' ? '; it may be in Latin-1 or Windows-1252' : ''
-    refuse(`has a character on line ${line} that is not valid ${encoding.toUpperCase()}${guess}`)
+  const text = legacyHookDecode(bytes)
+  if (text.includes('\0'))
+    refuse('is not a text file, or is in UTF-32, or in UTF-16 without a byte order mark')
+  if (text.includes('\ufffd') && !isUtf8(bytes)) {
+    const line = text.slice(0, text.indexOf('\ufffd')).split(/\r\n?|\n/).length
+    refuse(`has a character on line ${line} that is not valid Unicode; it may be in Latin-1 or Windows-1252`)
   }
-  return { text, file }
+  return text
 }
+
+/** Its lines end with a line feed. */
+export const decodeInput = (bytes: Uint8Array, file: string): Source => ({
+  text: decodeText(bytes, file).replaceAll(/\r\n?/g, '\n'),
+  file,
+})

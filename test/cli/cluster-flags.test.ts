@@ -52,8 +52,8 @@ test('up again with another number of control planes is refused by name', () => 
   const { declaration } = declarationFromFlags({ name: 'x', masters: 3 })
   if (!declaration) throw new Error('these flags must be right')
 
-  expect(repeatUp(declaration, { controlPlanes: '3' }).errors).toEqual([])
-  expect(repeatUp(declaration, { controlPlanes: '1' }).errors).not.toEqual([])
+  expect(repeatUp(declaration, { controlPlaneCount: '3' }).errors).toEqual([])
+  expect(repeatUp(declaration, { controlPlaneCount: '1' }).errors).not.toEqual([])
 })
 
 test('drill kill-control-plane is drill kill-master', async () => {

@@ -32,7 +32,6 @@ test.each<[string, string | Buffer]>([
   ['CRLF', clean.replaceAll('\n', '\r\n')],
   ['CR', clean.replaceAll('\n', '\r')],
   ['UTF-16 from PowerShell', Buffer.from(`\ufeff${clean.replaceAll('\n', '\r\n')}`, 'utf16le')],
-  ['UTF-16 without a mark', Buffer.from(clean, 'utf16le')],
   ['big-endian UTF-16', Buffer.from(`\ufeff${clean}`, 'utf16le').swap16()],
   ['an anchor', clean.replace('{name: boss, cluster: one}', '{name: boss, cluster: &c one}')],
   ['merge keys', clean.replace('role: master, zones: [a]', '<<: [{role: node}, {zones: [a]}], role: master')],
@@ -45,6 +44,7 @@ test.each<[string, string | Buffer]>([
 
 test.each<[string, string | Buffer, RegExp]>([
   ['Latin-1', Buffer.from(clean, 'latin1'), /line 7 .*Latin-1/],
+  ['UTF-16 without a mark', Buffer.from(clean, 'utf16le'), /without a byte order mark/],
   ['UTF-32', Buffer.from('fffe000061000000', 'hex'), /UTF-32/],
   ['2 MiB', `${clean}# ${'x'.repeat(2 ** 21)}`, /1 MiB/],
   ['100,000 brackets', '['.repeat(100_000), /50 levels/],

@@ -91,7 +91,7 @@ test.each([
   'mkdir .hidden; mv gate.json .hidden/blob; ln -s .hidden/blob one; ln -s one gate.json; ln -s . self',
   'ln gate.json again.json; cp gate.json copy.json',
   'iconv -t UTF-16 gate.json >gate; rm gate.json',
-  'iconv -t UTF-16BE gate.json >gate; rm gate.json',
+  String.raw`{ printf '\376\377'; iconv -t UTF-16BE gate.json; } >gate; rm gate.json`,
   String.raw`{ printf '\357\273\277'; cat gate.json; } >gate; rm gate.json`,
   '{ echo [; cat gate.json; echo ]; } >slurped.json; rm gate.json',
 ])('the file is read after: %s', async (change) => {
@@ -102,6 +102,7 @@ test.each([
 
 test.each([
   ': >gate.json',
+  'iconv -t UTF-16BE gate.json >gate.txt; rm gate.json',
   'rm gate.json; : >gate.txt',
   'echo "Error from server (Forbidden): no" >gate.json',
   'rm gate.json; echo "Unable to connect to the server: EOF" >gate.txt',

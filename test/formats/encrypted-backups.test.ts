@@ -42,7 +42,7 @@ test.each([
 test('a snapshot index of version 1 finds its objects', async () => {
   const read = (path: string) => readFileSync(join(import.meta.dirname, '../fixtures', path), 'utf8')
   const backup = JSON.parse(read('59766f9/main-20261226t230000z.json'))
-  const key = (await parseKeyFile(read('59766f9/backup.key'))) ?? ''
+  const key = (await parseKeyFile(Buffer.from(read('59766f9/backup.key')))) ?? ''
 
   const text = await unsealIndex(read(`4924c05a/${backup.id}.state.age`), backup, key)
 

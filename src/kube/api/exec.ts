@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
-import { addAbortSignal } from 'node:stream'
+import type { Socket } from 'node:net'
+import { addAbortSignal, type Writable } from 'node:stream'
 import { lastLine } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
 import type { Transport } from './api-transport.ts'
@@ -36,39 +37,33 @@ export async function execInPod(
   }
   const path = `/api/v1/namespaces/${namespace}/pods/${pod}/exec?${query}`
   const request = { method: 'GET', path, accept: '*/*', headers, timeoutMs }
-  const outputs = await transport.respond(request, async ({ socket }) => {
-    let received = Buffer.alloc(0)
-    for await (const chunk of addAbortSignal(AbortSignal.timeout(timeoutMs), socket)) {
-      received = Buffer.concat([received, chunk])
-      if (received.length > maxBytes || readFrames(received).isClosed) break
-    }
-    return readFrames(received).outputs
-  })
-  const text = (channel: number): string => Buffer.concat(outputs.get(channel) ?? []).toString()
+  const messages = await transport.respond(request, ({ socket }) => readMessages(socket))
+  const text = (channel: number): string =>
+    Buffer.concat(messages.flatMap((one) => (one[0] === channel ? [one.subarray(1)] : []))).toString()
   const status = parseJson(text(channels.status)) as { status?: string; message?: string } | undefined
   if (status?.status === 'Success') return text(channels.stdout)
   const lastWords = lastLine(text(channels.stderr))
   throw new Error(lastWords || status?.message || `${command[0]} did not finish`)
 }
 
-const opcodes = { continuation: 0, binary: 2, close: 8 }
+/** Its types omit the frame parser, which reads a connection that is already upgraded. */
+interface Ws {
+  Receiver: new (options: { maxPayload: number }) => Writable
+}
 
-/** Splits the complete frames by channel. A server does not mask its frames (RFC 6455, section 5). Pure. */
-function readFrames(bytes: Buffer): { outputs: Map<number, Buffer[]>; isClosed: boolean } {
-  const outputs = new Map<number, Buffer[]>()
-  let channel = 0
-  for (let at = 0; at + 2 <= bytes.length; ) {
-    const [opcode, short] = [bytes.readUInt8(at) & 0x0f, bytes.readUInt8(at + 1) & 0x7f]
-    if (opcode === opcodes.close) return { outputs, isClosed: true }
-    const start = at + (short === 127 ? 10 : short === 126 ? 4 : 2)
-    if (start > bytes.length) break
-    const lengthBytes = short === 126 ? 2 : 6
-    at = start + (short < 126 ? short : bytes.readUIntBE(start - lengthBytes, lengthBytes))
-    if (at > bytes.length) break
-    const isFirst = opcode === opcodes.binary
-    if (!isFirst && opcode !== opcodes.continuation) continue
-    if (isFirst) channel = bytes[start] ?? 0
-    outputs.set(channel, [...(outputs.get(channel) ?? []), bytes.subarray(isFirst ? start + 1 : start, at)])
+/** Until the server closes the connection, or has sent too much. */
+async function readMessages(socket: Socket): Promise<Buffer[]> {
+  const { Receiver } = (await import('ws')) as unknown as Ws
+  const messages: Buffer[] = []
+  let [bytes, isClosed] = [0, false]
+  const receiver = new Receiver({ maxPayload: maxBytes })
+    .on('message', (message: Buffer) => messages.push(message))
+    .on('conclude', () => (isClosed = true))
+    .on('error', () => (isClosed = true))
+  for await (const chunk of addAbortSignal(AbortSignal.timeout(timeoutMs), socket)) {
+    await new Promise((resolve) => receiver.write(chunk, resolve))
+    bytes += chunk.length
+    if (isClosed || bytes > maxBytes) break
   }
-  return { outputs, isClosed: false }
+  return messages
 }

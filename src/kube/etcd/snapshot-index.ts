@@ -3,6 +3,7 @@ import { setImmediate } from 'node:timers/promises'
 import { parseJson, type RecordOf, structFormat } from '../../base/format.ts'
 import { boolean, listOf, mapOf, number, optional, string, struct } from '../../base/shape.ts'
 import { readRevisions } from './database.ts'
+import { Message, parseMessage } from './protobuf.ts'
 
 /** Lists what a snapshot contains, so that a search does not have to download it. */
 export const indexFormat = structFormat({
@@ -54,7 +55,7 @@ export async function indexSnapshot(file: string, only?: string): Promise<Snapsh
     if (isTombstone) continue
     const value = bytesAt(keyValue, fields.value)
     if (resource === 'namespaces') {
-      const createRevision = Number(fieldOf(keyValue, fields.createRevision))
+      const createRevision = parseMessage(keyValue)?.number(fields.createRevision) ?? 0
       namespaces.push({ name, createRevision, isTerminating: isTerminating(value) })
     } else if (resource === definitions) {
       resources.set(name.replace(/^([^.]+)\.(.*)/, '$2/$1'), acceptedNames(value))
@@ -132,29 +133,6 @@ const fields = {
   deletionTimestamp: 9,
   ownerReferences: 13,
 } as const
-const empty = Buffer.alloc(0)
 
-function bytesAt(message: Buffer, field: number): Buffer {
-  const found = fieldOf(message, field)
-  return typeof found === 'object' ? found : empty
-}
-
-/** These messages have only varints and length-delimited fields. */
-function fieldOf(message: Buffer, field: number): Buffer | number | undefined {
-  let at = 0
-  function varint(): number {
-    for (let value = 0, scale = 1; ; scale *= 128) {
-      const byte = message[at++] ?? 0
-      value += (byte & 127) * scale
-      if (byte < 128) return value
-    }
-  }
-  while (at < message.length) {
-    const tag = varint()
-    const value = varint()
-    const isVarint = (tag & 7) === 0
-    if (tag >> 3 === field) return isVarint ? value : message.subarray(at, at + value)
-    if (!isVarint) at += value
-  }
-  return undefined
-}
+const bytesAt = (message: Buffer, field: number): Buffer =>
+  (parseMessage(message, field) ?? new Message()).bytes(field)

@@ -1,4 +1,4 @@
-import { open, realpath, rm, stat } from 'node:fs/promises'
+import { open, readFile, realpath, rm, stat } from 'node:fs/promises'
 import { dirname, relative } from 'node:path'
 import {
   HoldfastError,
@@ -9,7 +9,7 @@ import {
   succeeds,
 } from '../../base/errors.ts'
 import { warn } from '../../base/events.ts'
-import { readIfThere, syncPath } from '../../base/system/files.ts'
+import { syncPath } from '../../base/system/files.ts'
 import type { Home } from '../../base/system/home.ts'
 import { outputFailed } from '../../base/system/output-files.ts'
 import { readSpecCache } from '../../control-plane/kubeadm/host/revision.ts'
@@ -150,7 +150,7 @@ export async function saveKey(
 /** Reading a pipe or a device could block. */
 async function readKey(file: string): Promise<string | undefined> {
   const isFile = (await stat(file).catch(() => undefined))?.isFile()
-  return isFile ? parseKeyFile((await readIfThere(file)) ?? '') : undefined
+  return isFile ? parseKeyFile(await readFile(file)) : undefined
 }
 
 /** Removable drives have no hard links, so the file is created in place. */

@@ -1,8 +1,7 @@
-import { isUtf8 } from 'node:buffer'
 import { readFile, stat } from 'node:fs/promises'
 import { blocker, ignoreErrno, messageOf, type Problem } from '../../base/errors.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
-import { decodeInput, inputLimits } from '../../spec/input.ts'
+import { decodeText, inputLimits } from '../../spec/input.ts'
 import { receiverUrlError, receiverUrlRemedy } from '../../spec/notifications.ts'
 import { type FoundReference, referenceKey, referencesIn } from '../../spec/settings/references.ts'
 import type { Reference } from '../../spec/settings/types.ts'
@@ -88,9 +87,7 @@ async function textAt(reference: Reference): Promise<string | undefined> {
   if (!found) return undefined
   if (!found.isFile()) throw new Error('it is not a file')
   if (found.size > inputLimits.bytes) throw new Error('it is too large')
-  const bytes = await readFile(path)
-  // Plain UTF-8 keeps its line endings, and only loses a byte order mark.
-  return isUtf8(bytes) && !bytes.includes(0) ? new TextDecoder().decode(bytes) : decodeInput(bytes, 'it').text
+  return decodeText(await readFile(path), 'it')
 }
 
 function problemIn(

@@ -10,6 +10,7 @@ import {
 } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { buffer } from 'node:stream/consumers'
+import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js'
 import { bech32 } from '@scure/base'
 import type { Decrypter, Encrypter } from 'age-encryption'
 import { partsOf } from '../../base/exec/local.ts'
@@ -55,13 +56,12 @@ export const writeKeyFile = async (privatePem: string): Promise<string> =>
   `# public key: ${recipientOf(privatePem)}\n${identityOf(privatePem)}\n`
 
 /** The private key in an age identity file or in PEM; undefined if there is none. */
-export async function parseKeyFile(text: string): Promise<string | undefined> {
-  // PowerShell saves a command's output in UTF-16.
-  const plain = text.replaceAll('\0', '')
-  const [identity] = /AGE-SECRET-KEY-1[0-9A-Z]+/i.exec(plain) ?? []
+export async function parseKeyFile(bytes: Uint8Array): Promise<string | undefined> {
+  const text = legacyHookDecode(bytes)
+  const [identity] = /AGE-SECRET-KEY-1[0-9A-Z]+/i.exec(text) ?? []
   try {
     if (identity) return privateKeyFrom(bech32.decodeToBytes(identity).bytes)
-    const key = createPrivateKey(plain.slice(plain.indexOf('-----BEGIN')))
+    const key = createPrivateKey(text.slice(text.indexOf('-----BEGIN')))
     return key.asymmetricKeyType === 'x25519'
       ? key.export({ type: 'pkcs8', format: 'pem' }).toString()
       : undefined

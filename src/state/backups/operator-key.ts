@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { link, rm } from 'node:fs/promises'
+import { link, readFile, rm } from 'node:fs/promises'
 import { HoldfastError, ignoreErrno, isErrno } from '../../base/errors.ts'
 import type { Report } from '../../base/events.ts'
 import { readIfThere, writeDurably } from '../../base/system/files.ts'
@@ -59,15 +59,15 @@ export const tryBackupPublicKey = (home: Pick<Home, 'dir'>): Promise<string | un
  */
 export async function backupPrivateKey(home: Pick<Home, 'dir'>, copy?: string): Promise<string> {
   const file = copy ?? privateFile(home)
-  const text = await readIfThere(file).catch((error: unknown) =>
-    isErrno(error, 'EISDIR') ? '' : Promise.reject(error),
-  )
-  if (text === undefined) {
+  const bytes = await readFile(file).catch((error: unknown) => {
+    if (isErrno(error, 'EISDIR')) return new Uint8Array()
+    if (!isErrno(error, 'ENOENT')) throw error
+
     throw new HoldfastError('backup-key-missing', `Private backup key not found at ${file}`, {
       remedy: 'Use --key to specify your saved copy.',
     })
-  }
-  const pem = await parseKeyFile(text)
+  })
+  const pem = await parseKeyFile(bytes)
   const reserve = copy === undefined ? await reserveKey(home) : undefined
   const found = reserve ?? pem
   if (found !== undefined) return found
@@ -78,7 +78,7 @@ export async function backupPrivateKey(home: Pick<Home, 'dir'>, copy?: string): 
 
 /** Undefined unless it belongs to the public key. */
 async function reserveKey(home: Pick<Home, 'dir'>): Promise<string | undefined> {
-  const pem = await parseKeyFile((await readIfThere(keyFile(home, 'reserve')).catch(() => '')) ?? '')
+  const pem = await readFile(keyFile(home, 'reserve')).then(parseKeyFile, () => undefined)
   return pem && publicHalfOf(pem) === (await tryBackupPublicKey(home)) ? pem : undefined
 }
 

@@ -1,15 +1,28 @@
+import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { deflateRawSync, gzipSync, zstdCompressSync } from 'node:zlib'
+import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { snapshotInFile } from '../../../src/features/snapshots/snapshot.ts'
 
 const data = randomBytes(200_000).toString('hex')
-/** As Go writes it: the sizes follow the data. */
-const zipHeader = Buffer.from(`504b0304140008000800${'00'.repeat(16)}0100000061`, 'hex')
-const zip = (trailing: number) => Buffer.concat([zipHeader, deflateRawSync(data), randomBytes(trailing)])
+
+/** To a pipe, Python writes the sizes after the data, as Go does. */
+function zip(...others: Buffer[]): Buffer {
+  const cwd = mkdtempSync(join(tmpdir(), 'zip-'))
+  const names = [data, ...others].map((content, at) => {
+    writeFileSync(join(cwd, `${at}`), content)
+    return `${at}`
+  })
+  const archive = execFileSync('sh', ['-c', `python3 -m zipfile -c /dev/stdout ${names.join(' ')} | cat`], {
+    cwd,
+  })
+  rmSync(cwd, { recursive: true })
+  return archive
+}
 
 async function opened(content: Buffer | string): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'decompress-'))
@@ -30,8 +43,8 @@ async function opened(content: Buffer | string): Promise<string> {
 
 test.each([
   ['plain', data],
-  ['zip', zip(100)],
-  ['zip with more entries', zip(500_000)],
+  ['zip', zip()],
+  ['zip with more entries', zip(randomBytes(500_000))],
   ['gzip', gzipSync(data)],
   ['zstd', zstdCompressSync(data)],
 ])('%s is opened', async (_, content) => {
@@ -42,7 +55,8 @@ test.each([
   ['with age', 'age-encryption.org/v1\n'],
   ['SQLite', gzipSync('SQLite format 3\0')],
   ['tar archive', gzipSync(`${'\0'.repeat(257)}ustar`)],
-  ['cannot be decompressed', zip(0).subarray(0, 9000)],
+  ['several zstd frames', Buffer.concat([zstdCompressSync(data), zstdCompressSync(data)])],
+  ['cannot be decompressed', zip().subarray(0, 9000)],
 ])('the refusal says "%s"', async (reason, content) => {
   await expect(opened(content)).rejects.toMatchObject({
     code: 'snapshot-unusable',

@@ -90,11 +90,11 @@ test('a key is read as people save it', async () => {
     for (const saved of [
       text.replaceAll('\n', '\r\n'),
       `\uFEFF${text.trim()}`,
-      Buffer.from(`\uFEFF${text}`, 'utf16le').toString(),
+      Buffer.from(`\uFEFF${text}`, 'utf16le'),
     ])
-      expect(await parseKeyFile(saved)).toBe(pem)
-  expect(await parseKeyFile(execFileSync('age-keygen', { stdio: 'pipe' }).toString())).toBeDefined()
-  expect(await parseKeyFile((await writeKeyFile(pem)).slice(0, -3))).toBeUndefined()
+      expect(await parseKeyFile(Buffer.from(saved))).toBe(pem)
+  expect(await parseKeyFile(execFileSync('age-keygen', { stdio: 'pipe' }))).toBeDefined()
+  expect(await parseKeyFile(Buffer.from((await writeKeyFile(pem)).slice(0, -3)))).toBeUndefined()
 })
 
 const chunk = 65_536

@@ -1,7 +1,6 @@
 import { createReadStream } from 'node:fs'
 import { readdir, realpath, stat } from 'node:fs/promises'
 import { basename, join, posix, relative } from 'node:path'
-import { InvalidInputError, isErrno, messageOf } from '../../../base/errors.ts'
 import {
   type ArchiveEntry,
   archiveFormat,
@@ -10,7 +9,8 @@ import {
   entriesOfTar,
   entriesOfZip,
   peek,
-} from './archive.ts'
+} from '../../../base/archive.ts'
+import { InvalidInputError, isErrno, messageOf } from '../../../base/errors.ts'
 
 /** Receives every file of a dump, by its path in the dump. */
 export interface FileVisitor {

@@ -1,12 +1,12 @@
 import { stat } from 'node:fs/promises'
 import { basename, parse } from 'node:path'
 import { setFlagsFromString } from 'node:v8'
+import { getBOMEncoding, legacyHookDecode } from '@exodus/bytes/encoding-lite.js'
+import { type Chunks, peek } from '../../../base/archive.ts'
 import { InvalidInputError } from '../../../base/errors.ts'
-import { wideEncodingOf } from '../../../spec/input.ts'
 import { gatherWithApplications } from '../applications/read.ts'
 import { hostOf } from '../facts.ts'
 import { type Inspection, inspectionOf, type ReportOptions } from '../report.ts'
-import { type Chunks, peek } from './archive.ts'
 import { type Dump, dumpCommand, emptyDump, fileHandler } from './contents.ts'
 import { checkOverlaps } from './copies.ts'
 import { documentReader } from './documents.ts'
@@ -85,10 +85,10 @@ async function readDump(path: string): Promise<Dump> {
 
 async function readFile(dump: Dump, name: string, chunks: Chunks, isOnlyFile: boolean): Promise<LedgerEntry> {
   const { head, all } = await peek(chunks)
-  const encoding = wideEncodingOf(head)
+  const encoding = getBOMEncoding(head) ?? 'utf-8'
   const reading: Reading = {
     name,
-    head: encoding === 'utf-32' ? '\0' : new TextDecoder(encoding).decode(head.subarray(0, 4096)),
+    head: legacyHookDecode(head.subarray(0, 4096)),
     hasObjects: false,
     mentionsObjects: false,
     hasDocuments: false,
@@ -100,7 +100,7 @@ async function readFile(dump: Dump, name: string, chunks: Chunks, isOnlyFile: bo
   for await (const chunk of all) {
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length)
     // Windows PowerShell writes UTF-16, and other shells append UTF-8. Either would pass for prose beside the other.
-    if (bytes.includes('metadata', 0, encoding ? 'utf8' : 'utf16le'))
+    if (bytes.includes('metadata', 0, encoding === 'utf-8' ? 'utf16le' : 'utf8'))
       reading.damage ??= 'it mixes UTF-16 and UTF-8'
     const text = decoder.decode(bytes, { stream: true })
     reading.mentionsObjects ||= objectFields.test(text)
