@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { machineNode } from '../../assets/versions.ts'
 import { parseBucketUrl } from '../../base/aws/bucket.ts'
 import { awsClient } from '../../base/aws/client.ts'
@@ -35,7 +36,7 @@ import { resizeGroup, terminateInGroup, untilTerminated } from './groups.ts'
 import { disassociateZones } from './hosted-zone.ts'
 import { consoleOf, machineAccess, terminate } from './instances.ts'
 import { type LaunchZones, openLaunchZones } from './launch-zones.ts'
-import { deleteLeftoversOfServices, untilFree } from './leftovers.ts'
+import { deleteLeftovers, leftoversOfServices, untilFree } from './leftovers.ts'
 import { describeMachineType } from './machine-type.ts'
 import { observeCluster } from './observe.ts'
 import { missingPackages } from './packages.ts'
@@ -68,6 +69,8 @@ const nothing: Inventory = { groups: [], machines: [], volumes: [] }
 const answerTimeoutMs = 30_000
 /** The Node.js binary is 110 MB. */
 const uploadTimeoutMs = 15 * 60_000
+/** EC2 is eventually consistent. The next round of a deletion must find what the machines created last. */
+const listingLagMs = 5_000
 
 export const openCloud: OpenCloud = (context) => {
   const { home, store, report, stop } = context
@@ -195,7 +198,11 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
     async planDeletion(cluster, steps) {
       if (!store) return []
       const { api, declaration, owner } = await known(cluster)
-      return foldDeletion(declaration.cluster, steps, (await stackStatus(api, owner)) !== undefined)
+      const [status, leftovers] = await Promise.all([
+        stackStatus(api, owner),
+        leftoversOfServices(api, owner),
+      ])
+      return foldDeletion(declaration.cluster, steps, status !== undefined, leftovers)
     },
     agentSha256: async () => (await programs.agent()).sha256,
     async apply(cluster, step, report, drain) {
@@ -222,10 +229,12 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
           return drainTarget(api, owner, step.machine)
         case 'delete-load-balancer':
           return deleteBalancer(api, step.balancer)
+        case 'delete-leftovers':
+          return deleteLeftovers(api, step)
         case 'delete-stack':
-          await deleteLeftoversOfServices(api, owner)
           await disassociateZones(api, declaration.cluster)
-          return deleteStack(api, owner, work)
+          await deleteStack(api, owner, work)
+          return sleep(listingLagMs)
         case 'delete-volume':
           return deleteVolume(api, step.volume)
         case 'delete-claim':

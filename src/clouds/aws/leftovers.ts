@@ -5,28 +5,35 @@ import { targetGroupsOfServices } from './balancers.ts'
 import { ownNetwork } from './observe.ts'
 import { isOutage } from './outage.ts'
 import { isCreatedByKubernetes, kubernetesClusterTag, type Owner } from './spec/tags.ts'
+import type { Leftovers } from './steps.ts'
 
 /** A deleted load balancer keeps its network interfaces, and so its security group, for some minutes. */
 const deleteTimeoutMs = 5 * 60_000
 const pauseMs = 5_000
 const inUse = ['DependencyViolation', 'VolumeInUse', 'ResourceInUse']
 
-/**
- * Deletes the target groups and security groups that Kubernetes created for load balancers, and the rules that
- * reference them. They are not part of the stack, and would stop CloudFormation from deleting the VPC.
- */
-export async function deleteLeftoversOfServices(api: AwsApi, owner: Owner): Promise<void> {
+export async function leftoversOfServices(api: AwsApi, owner: Owner): Promise<Leftovers> {
   const ownVpc = await ownNetwork(api, owner).then((vpc) => vpc && textAt(vpc, 'vpcId'))
-  for (const TargetGroupArn of await targetGroupsOfServices(api, owner, ownVpc))
+  const tagged = await groupsWith(api, { 'tag-key': kubernetesClusterTag(owner) })
+  return {
+    targetGroups: await targetGroupsOfServices(api, owner, ownVpc),
+    securityGroups: tagged
+      .filter((one) => isCreatedByKubernetes(owner, tagsOf(one), textAt(one, 'vpcId') === ownVpc))
+      .map((one) => textAt(one, 'groupId')),
+  }
+}
+
+/** Also deletes the rules that reference the security groups. */
+export async function deleteLeftovers(
+  api: AwsApi,
+  { targetGroups, securityGroups }: Leftovers,
+): Promise<void> {
+  for (const TargetGroupArn of targetGroups)
     await untilFree(() => api.call('elasticloadbalancing', 'DeleteTargetGroup', { TargetGroupArn }))
-  const all = await groupsWith(api, { 'tag-key': kubernetesClusterTag(owner) })
-  for (const group of all.filter((one) =>
-    isCreatedByKubernetes(owner, tagsOf(one), textAt(one, 'vpcId') === ownVpc),
-  )) {
-    const id = textAt(group, 'groupId')
+  for (const id of securityGroups) {
     for (const other of await groupsWith(api, { 'ip-permission.group-id': id })) {
       for (const rule of elementsAt(other, 'ipPermissions/item'))
-        await revoke(api, textAt(other, 'groupId'), rule, id)
+        await untilFree(() => revoke(api, textAt(other, 'groupId'), rule, id))
     }
     await untilFree(() => api.call('ec2', 'DeleteSecurityGroup', { GroupId: id }))
   }

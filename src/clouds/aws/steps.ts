@@ -4,6 +4,15 @@ import type { CloudStep, NodeStep, PlanStep } from '../../core/steps.ts'
 import { hasFixedSize } from '../../spec/aws.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 
+/**
+ * What Kubernetes created for load balancers. It outlives them, is not part of the stack, and would stop CloudFormation
+ * from deleting the VPC.
+ */
+export interface Leftovers {
+  targetGroups: readonly string[]
+  securityGroups: readonly string[]
+}
+
 declare module '../../core/steps.ts' {
   interface OwnSteps {
     aws: /** Applies the whole spec in one deployment. `changes` is a human-readable summary. */
@@ -15,6 +24,7 @@ declare module '../../core/steps.ts' {
           images?: Record<string, string>
         }
       | { action: 'delete-stack' }
+      | ({ action: 'delete-leftovers' } & Leftovers)
       | { action: 'upload-programs' }
       | { action: 'publish-keys' }
       /** Suspends a worker group's zone rebalancing, and sets the zones in which AWS starts its machines. */
@@ -131,11 +141,12 @@ function withoutSurge(step: NodeStep): NodeStep {
 const unmarked =
   '; PVC volumes and load balancers in a shared VPC are kept, because without a UUID they may belong to another cluster'
 
-/** Deletes Service load balancers first, since they block VPC deletion; then machines, and data last. Pure. */
+/** Deletes what belongs to Services first, since it blocks VPC deletion; then machines, and data last. Pure. */
 export function foldDeletion(
   { metadata: { name }, spec: { aws = {} } }: ClusterSpec,
   steps: readonly CloudStep[],
   hasStack: boolean,
+  leftovers: Leftovers = { targetGroups: [], securityGroups: [] },
 ): CloudStep[] {
   const balancers = steps.filter(({ action }) => action === 'delete-load-balancer')
   const data = steps.filter(({ action }) => action === 'delete-volume' || action === 'delete-claim')
@@ -155,5 +166,12 @@ export function foldDeletion(
     reason: `deletes its machines, network and load balancers with CloudFormation${aws.uuid ? '' : unmarked}`,
     action: 'delete-stack',
   }
-  return [...balancers, ...(hasStack ? [stack] : machines), ...data]
+  const groups: CloudStep = {
+    where: 'target groups and security groups of services',
+    reason: 'Kubernetes created them',
+    action: 'delete-leftovers',
+    ...leftovers,
+  }
+  const hasGroups = leftovers.targetGroups.length + leftovers.securityGroups.length > 0
+  return [...balancers, ...(hasGroups ? [groups] : []), ...(hasStack ? [stack] : machines), ...data]
 }

@@ -270,6 +270,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     expect(planned.map(({ where }) => where)).toEqual([
       'load balancer of service default/mail',
       'load balancer of service default/web',
+      'target groups and security groups of services',
       'stack holdfast-try-example-com with 5 machines',
       'claim default/data',
     ])

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { awsClient } from '../../../src/base/aws/client.ts'
 import { elementsAt, textAt } from '../../../src/base/aws/xml.ts'
@@ -9,7 +8,6 @@ import { deleteCluster } from '../../../src/operations/cluster/delete.ts'
 import { type Account, credentialsOf } from '../../aws-emulator/account.ts'
 import { type AdminCall, adminCall, taggedAs, tagParameters } from '../../aws-emulator/admin.ts'
 import type { InstanceFacts } from '../../aws-emulator/facts.ts'
-import { lagMs } from '../../aws-emulator/lists.ts'
 import { whyNoMoto } from '../../aws-emulator/moto.ts'
 import { beforeAllWithAccount, type Operator } from './operator.ts'
 import { declared } from './template.ts'
@@ -228,7 +226,7 @@ describe.skipIf(why)(`a master's role, for the add-ons' controllers${why ? ` (${
     expect([await restore(owned), await restore({ Team: 'b' })]).toEqual([[], ['CreateVolume']])
   })
 
-  test('`delete cluster` removes all that they have created', async () => {
+  test('`delete cluster` removes all that they have created, also while the stack is being deleted', async () => {
     const left = async () => {
       const { volumes, securityGroups, tags } = await account.moto.facts()
       const listed = async (what: string, list: string, parameters = {}) =>
@@ -248,11 +246,30 @@ describe.skipIf(why)(`a master's role, for the add-ons' controllers${why ? ` (${
       ]
     }
     expect(await left()).not.toContainEqual([])
-    // EC2 does not list the newest volumes yet.
-    await sleep(lagMs)
+    const shared = await account.call('ec2', 'CreateVpc', { CidrBlock: '10.9.0.0/16' })
+    const inShared = { VpcId: textAt(shared, 'vpc/vpcId') }
+    const createMore = () =>
+      Promise.all([
+        newVolume(ofClaim, account.call),
+        account.call('ec2', 'CreateSecurityGroup', {
+          ...{ ...inShared, GroupName: 'k8s-elb-late', GroupDescription: 'For a Service' },
+          ...taggedAs('security-group', owned),
+        }),
+        account.call(elb, 'CreateTargetGroup', {
+          ...{ ...inShared, Name: 'k8s-shop-late', Protocol: 'TCP', Port: '80' },
+          ...tagParameters('Tags.member', ofService),
+        }),
+      ])
+    // The controllers run until their machines are gone. EC2 does not list the new volume at once.
+    let late: Promise<unknown> | undefined
+    account.front.fault = ({ action }) => {
+      if (action === 'DeleteStack') late ??= createMore()
+      return undefined
+    }
 
     await deleteCluster({ ...operator.operation, deletesData: true }, name)
 
+    expect(await late).toHaveLength(3)
     expect(await left()).toEqual([[], [], [], [], []])
   })
 })

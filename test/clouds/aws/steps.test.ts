@@ -114,6 +114,17 @@ describe('deleting a cluster on AWS', () => {
     expect(actions(folded)).toEqual(['delete-load-balancer', 'delete-stack', 'delete-volume'])
   })
 
+  test.each([
+    [true, ['delete-load-balancer', 'delete-leftovers', 'delete-stack']],
+    [false, ['delete-load-balancer', 'delete-leftovers']],
+  ])("deletes a load balancer's security group after it, if the stack exists: %s", (hasStack, expected) => {
+    const leftovers = { targetGroups: [], securityGroups: ['sg-1'] }
+
+    expect(actions(foldDeletion(declaration.cluster, steps.slice(0, 1), hasStack, leftovers))).toEqual(
+      expected,
+    )
+  })
+
   test('leaves a stack of `cdk deploy` to the CDK', () => {
     const { metadata, spec } = declaration.cluster
     const foreign = { ...declaration.cluster, metadata, spec: { ...spec, aws: { stack: 'Mine' } } }
