@@ -42,3 +42,6 @@ export function versionError(version: string): { message: string; remedy: string
     return unsupported(`${wanted} is not a complete version: the patch number is missing`)
   return undefined
 }
+
+/** Whether this kubelet uses the cgroup driver that its runtime reports, rather than its own setting (KEP-4033). */
+export const asksForCgroupDriver = (version: string): boolean => compareVersions(version, '1.31.0') >= 0

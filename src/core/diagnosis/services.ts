@@ -1,4 +1,4 @@
-import { compareVersions } from '../../spec/kubernetes-version.ts'
+import { asksForCgroupDriver } from '../../spec/kubernetes-version.ts'
 import { restarts } from './edits.ts'
 import type { ExaminedHost } from './facts.ts'
 import {
@@ -21,7 +21,8 @@ import { isAboutNodeName } from './links.ts'
 /** With cgroup v1, runc's cgroupfs driver copes with a kubelet that uses systemd. */
 function lacksDriver({ runtime, kubelet, cgroupVersion }: ExaminedHost): boolean {
   const [own, wanted] = [runtime.cgroupDriver, kubelet.cgroupDriver]
-  const isTold = runtime.tellsDriver && compareVersions(kubelet.version ?? '1.31.0', '1.31.0') >= 0
+  const isTold =
+    runtime.tellsDriver && (kubelet.version === undefined || asksForCgroupDriver(kubelet.version))
   return !!own && !!wanted && own !== wanted && !isTold && !(own === 'cgroupfs' && cgroupVersion === 1)
 }
 

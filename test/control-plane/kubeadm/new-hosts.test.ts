@@ -32,6 +32,7 @@ const second = {
   version: 'containerd github.com/containerd/containerd/v2 v2.1.4 75cb2b7',
   dump: "      sandbox = 'registry.k8s.io/pause:3.10'\n      bin_dir = ''\n      bin_dirs = ['/opt/cni/bin', '/b']",
 }
+const cluster = { driver: 'systemd', hasPodNetwork: true } as const
 
 test.each<[string, Record<string, string | undefined>, RegExp]>([
   ['a runtime that fits', {}, /^$/],
@@ -66,7 +67,15 @@ test.each<[string, Record<string, string | undefined>, RegExp]>([
 ])('%s', (_, change, expected) => {
   const runtime = parseRuntime(printed({ ...debian, ...change }))
 
-  expect(said(runtimeProblems('a', runtime, { driver: 'systemd', hasPodNetwork: true }))).toMatch(expected)
+  expect(said(runtimeProblems('a', runtime, { ...cluster, kubernetesVersion: '1.31.0' }))).toMatch(expected)
+})
+
+test('a kubelet before 1.31 does not ask containerd 2 for its cgroup driver', () => {
+  const runtime = parseRuntime(printed({ ...debian, ...second }))
+
+  expect(said(runtimeProblems('a', runtime, { ...cluster, kubernetesVersion: '1.30.14' }))).toMatch(
+    /^error a: .* cgroupfs cgroup driver, .*`SystemdCgroup = true`[^\n]*$/,
+  )
 })
 
 test("a new cluster gets the cgroup driver of its first master's runtime", () => {

@@ -114,7 +114,11 @@ async function installedProblems(
       const driver = observed ? driverIn(shared) : driverOf(first ?? runtime)
       return [
         ...(await initPreflight(host, address, kubernetesVersion)),
-        ...runtimeProblems(host.name, runtime, { driver, hasPodNetwork: !isPlugin(networking.kind) }),
+        ...runtimeProblems(host.name, runtime, {
+          driver,
+          hasPodNetwork: !isPlugin(networking.kind),
+          kubernetesVersion,
+        }),
       ]
     }),
   )

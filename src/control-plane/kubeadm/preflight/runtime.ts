@@ -1,6 +1,7 @@
 import { error, type Problem, warning } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import { cgroupVersion as cgroups } from '../../../base/exec/system-facts.ts'
+import { asksForCgroupDriver } from '../../../spec/kubernetes-version.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { containerdConfigFile } from '../host/paths.ts'
 import { parsePrinted, printing } from '../host/read-files.ts'
@@ -109,7 +110,11 @@ const neededPlugins = ['bridge', 'host-local', 'portmap', 'loopback']
 export function runtimeProblems(
   name: string,
   { disabled, containerd, cgroupVersion }: Runtime,
-  { driver, hasPodNetwork }: { driver: CgroupDriver; hasPodNetwork: boolean },
+  {
+    driver,
+    hasPodNetwork,
+    kubernetesVersion,
+  }: { driver: CgroupDriver; hasPodNetwork: boolean; kubernetesVersion: string },
 ): Problem[] {
   const units = disabled.map((unit) =>
     error(
@@ -122,7 +127,8 @@ export function runtimeProblems(
   const { pluginFolders, plugins, sandboxImage, images } = containerd
   const setDriver = (wanted: CgroupDriver): string =>
     `Set \`SystemdCgroup = ${wanted === 'systemd'}\` in the runtime options in ${containerdConfigFile}, and restart containerd.`
-  const isMismatch = !containerd.tellsDriver && containerd.driver !== driver
+  const isMismatch =
+    !(containerd.tellsDriver && asksForCgroupDriver(kubernetesVersion)) && containerd.driver !== driver
   const missing = hasPodNetwork ? neededPlugins.filter((plugin) => !plugins.includes(plugin)) : []
   const isOffline = images.some((image) => image.includes('/kube-proxy:'))
   return [

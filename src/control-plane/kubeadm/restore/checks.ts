@@ -80,7 +80,7 @@ async function examine(lost: Checked, { name, host, facts, ownAddress }: Reached
       keepsEndpoint: management !== 'routed',
     }),
     ...ofKubeadm,
-    ...(runtime ? runtimeProblems(name, runtime, { driver: driverOf(runtime), hasPodNetwork }) : []),
+    ...(runtime ? runtimeProblems(name, runtime, { ...spec, driver: driverOf(runtime), hasPodNetwork }) : []),
   ]
 }
 
