@@ -25,7 +25,6 @@ const good: Examination = {
   clockSkewMs: 40,
   ignoresManifests: false,
   firewall: '',
-  nftCrashes: false,
   forwardsPackets: false,
   canFilterBridges: true,
   hasForeignRuntime: false,
@@ -43,12 +42,6 @@ const cases: [string, Partial<Examination>, RegExp | undefined][] = [
     { isNew: false, installed: ['1.36.3', '1.36.3'] },
     /^error a needs kubeadm and kubelet 1.37/,
   ],
-  [
-    'a future master whose nft crashes',
-    { isNew: false, nftCrashes: true },
-    /^error a has an nft that crashes/,
-  ],
-  ['a worker whose nft crashes', { isNew: false, willBeMaster: false, nftCrashes: true }, undefined],
   ['no static pods', { ignoresManifests: true }, /^error a does not run the static pods/],
   ['a firewall for pods', { firewall: '-P FORWARD DROP' }, /^error a drops forwarded/],
   [

@@ -6,10 +6,13 @@ import { readHostFacts } from '../../../src/control-plane/kubeadm/host/facts.ts'
 import { readFiles } from '../../../src/control-plane/kubeadm/host/read-files.ts'
 import { workerConfig } from '../../../src/control-plane/kubeadm/host/worker-config.ts'
 import { isForeign, observeHosts } from '../../../src/control-plane/kubeadm/observe/hosts.ts'
+import { newHostPreflight } from '../../../src/control-plane/kubeadm/preflight/new-hosts.ts'
 import { examineHost } from '../../../src/control-plane/kubeadm/preflight/system.ts'
 import { stateOf } from '../../../src/control-plane/kubeadm/restore/find-hosts.ts'
+import { declarationWith } from '../../core/healing/declared.ts'
 import { isPossible } from './empty-host.ts'
 import { fakeRoot, nodeFiles, program } from './fake-root.ts'
+import { said } from './seen.ts'
 
 const [master, worker] = [await nodeFiles('master'), await nodeFiles('worker')]
 const role = { name: 'a', willBeMaster: true, isSpare: false, isNew: true, isFirstMaster: true }
@@ -200,12 +203,24 @@ for _ in $(seq 50); do ss -Hlun | grep -q :53 && break; sleep 0.1; done`
   })
 
   test.each([
-    ['is killed by a signal', 'kill -SEGV $$', true],
-    ['works', '', false],
-  ])("a node's nft that %s", async (_, script, nftCrashes) => {
+    ['crashes on the first master', 'kill -SEGV $$', 'master', 'name-endpoint', true],
+    ['crashes on a future master', 'kill -SEGV $$', 'master', 'add-members', true],
+    ['crashes on a worker', 'kill -SEGV $$', 'node', 'join-hosts', false],
+    ['works', '', 'master', 'add-members', false],
+  ])('an nft that %s', async (_, script, role, action, isRefused) => {
     const host = fakeRoot({ ...worker, ...program('nft', script) })
+    const node = { name: 'a', address: '10.0.0.1' }
+    const { cluster } = declarationWith('a')
+    const observed = { nodes: [node], endpoint: { name: 'api.shop' }, configMaps: { 'kube-proxy': {} } }
 
-    expect(await examineHost(host, role)).toMatchObject({ nftCrashes })
+    const problems = await newHostPreflight(
+      { hostOf: () => host } as never,
+      { ...cluster, spec: { ...cluster.spec, hosts: [{ ...node, role }] } } as never,
+      { observed, facts: new Map([['a', { files: ['kubelet.conf'], manifests: [] }]]) } as never,
+      [{ action, nodes: ['a'] }] as never,
+    )
+
+    expect(/^error a: a has an nft that crashes/m.test(said(problems))).toBe(isRefused)
   })
 
   test('a kernel without iptables has no such rules', async () => {

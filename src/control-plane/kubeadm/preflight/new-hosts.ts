@@ -186,6 +186,7 @@ async function prerequisites(
       (isAdded || (routed.includes(name) && facts.get(name)?.balancer === undefined))
     return prerequisiteProblems(access.hostOf(name, address), {
       needsNft: isAdded || getsRedirect,
+      getsMasterRules: getsRedirect || (isAdded && role !== 'node'),
       endpoint: getsRedirect ? endpoint : undefined,
     })
   })

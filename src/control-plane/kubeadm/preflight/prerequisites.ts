@@ -17,6 +17,7 @@ ${relabeling}
 [ "$(cat /sys/fs/selinux/enforce 2>/dev/null)" = 1 ] && selinux=restorecon || selinux=
 text missing "$(for tool in "$@" $selinux; do command -v $tool >/dev/null || echo $tool; done)"
 text proxy "$(tr -d "\\"'" </etc/environment | sed -n 's/^ *export *//;/^no_proxy=/Ip;s/^\\(https_proxy=\\)..*/\\1set/Ip')"
+(ulimit -c 0; nft --terse list sets; exit $?) >/dev/null 2>&1 || [ $? -le 128 ] || text crash nft
 parent=${programsFolder}
 until [ -d "$parent" ]; do parent=$(dirname "$parent"); done
 folder=$parent/.holdfast-$$
@@ -30,12 +31,20 @@ try run "$folder/sbin/sh" -c :
 
 interface Needs {
   needsNft: boolean
+  /**
+   * It is about to load a master's rules. Before 1.1.2, nft crashes on the sets of a later one, which a pod may have
+   * (kubernetes/kubernetes#136786).
+   */
+  getsMasterRules?: boolean
   /** The name that the host's admin.conf is about to get. */
   endpoint?: string | undefined
 }
 
 /** What would stop any step on this host. Leaves nothing behind. */
-export async function prerequisiteProblems(host: Host, { needsNft, endpoint }: Needs): Promise<Problem[]> {
+export async function prerequisiteProblems(
+  host: Host,
+  { needsNft, getsMasterRules, endpoint }: Needs,
+): Promise<Problem[]> {
   const wanted = [...tools.split(' '), ...(needsNft ? ['nft'] : [])]
   const printed = parsePrinted((await host.run(['sh', '-c', script, 'sh', ...wanted])).stdout)
   const { name } = host
@@ -47,6 +56,15 @@ export async function prerequisiteProblems(host: Host, { needsNft, endpoint }: N
   const noProxy = noProxyIn(variables.map(([name = '', value]) => ({ name, value })))
   return [
     ...refusal('missing', 'is missing', 'Install them, then try again.'),
+    ...(getsMasterRules && printed.has('crash')
+      ? [
+          error(
+            name,
+            `${name} has an nft that crashes on the rules of a newer one, such as kube-proxy's or a pod network's`,
+            'Upgrade its nftables package until `nft list sets` works. A master needs it for its load balancer.',
+          ),
+        ]
+      : []),
     ...refusal(
       'write',
       `cannot write to ${programsFolder}:`,

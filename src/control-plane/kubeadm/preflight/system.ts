@@ -77,11 +77,6 @@ dd if=/dev/zero of=/dev/fd/3 bs=2300 count=${syncs} oflag=dsync`,
     [firewallRules('iptables', '-S'), firewallRules('nft', 'list ruleset')],
     (one, other) => one + other,
   ),
-  /** Before 1.1.2, nft crashes on the sets of a later one, which a pod may have (kubernetes/kubernetes#136786). */
-  nftCrashes: probe(
-    'ulimit -c 0; nft --terse list sets >/dev/null 2>&1; echo "status $?"',
-    (output) => Number(matchIn(output, /^status (\d+)$/m)) > 128,
-  ),
   forwardsPackets: probe('cat /proc/sys/net/ipv4/ip_forward', (output) => Number(output) > 0),
   /** Its kernel has br_netfilter, loaded or not. */
   canFilterBridges: probe(
@@ -234,12 +229,6 @@ export function hostProblems(
         'error',
         `does not run the static pods in ${manifestsFolder}`,
         'Set `staticPodPath` to that directory in /var/lib/kubelet/config.yaml, and restart kubelet.',
-      )
-    if (willBeMaster && host.nftCrashes)
-      addProblem(
-        'error',
-        "has an nft that crashes on the rules of a newer one, such as kube-proxy's or a pod network's",
-        'Upgrade its nftables package until `nft list sets` works. A master needs it for its load balancer.',
       )
     if (isNew) problems.push(...newHostProblems(host, kubernetesVersion, networking))
     const servesApi = keepsEndpoint ? willBeMaster : listensForApi(name, willBeMaster, balancer)

@@ -60,7 +60,7 @@ async function examine(lost: Checked, { name, host, facts, ownAddress }: Reached
   const { spec } = cluster
   const willBeMaster = masters.some((master) => master.name === name)
   const [missing, found, runtime, ofKubeadm] = await Promise.all([
-    prerequisiteProblems(host, { needsNft: management === 'routed' }),
+    prerequisiteProblems(host, { needsNft: management === 'routed', getsMasterRules: willBeMaster }),
     examineHost(host, { name, willBeMaster, isSpare: false, isNew: true, isFirstMaster: false }),
     facts.hasKubeadm ? readRuntime(host) : undefined,
     facts.hasKubeadm ? initPreflight(host, ownAddress, spec.kubernetesVersion) : [],
