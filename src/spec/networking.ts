@@ -14,6 +14,13 @@ export const isNetworkPreset = (word: string): word is NetworkPreset =>
 export const isPlugin = (kind: NetworkingKind): kind is 'cni' | NetworkPreset =>
   kind !== 'vxlan' && kind !== 'routed'
 
+/** The UDP port of the tunnel between nodes. Cilium and Flannel use Linux's default, which is older than the standard. */
+export const vxlanPortOf = (kind: NetworkingKind): number =>
+  kind === 'cilium' || kind === 'flannel' ? 8472 : 4789
+
+/** Every `calico-node` connects to Typha, which may run on any node. */
+export const typhaPort = 5473
+
 /** Replaced by `vxlan`, which is equivalent and maintained. The user always gets a warning. */
 const unmaintained = ['kopeio-vxlan', 'kopeio', 'weave']
 /** Other kops options, with their closest equivalents. */

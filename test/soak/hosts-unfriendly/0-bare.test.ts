@@ -89,7 +89,7 @@ test.each(['', '--zone=dmz --add-interface=eth0', '--zone=work --add-source=SOUR
       return { ...role, host: [a, b][at], address, internalIp: address, ports: [] }
     })
     const problems = async () => [
-      ...(await connectionProblems(neededConnections(peers, 6443, true))),
+      ...(await connectionProblems(neededConnections(peers, 6443, [{ protocol: 'udp', port: 4789 }]))),
       ...(await vrrpProblems(peers, peers)),
     ]
 

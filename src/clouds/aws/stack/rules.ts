@@ -3,7 +3,7 @@ import { Tags } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
 import { ports } from '../../../base/constants.ts'
 import { hasBastion } from '../../../spec/aws.ts'
-import type { NetworkingKind } from '../../../spec/networking.ts'
+import { type NetworkingKind, typhaPort, vxlanPortOf } from '../../../spec/networking.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { kubernetesClusterTag, ownerOf } from '../spec/tags.ts'
 
@@ -32,7 +32,6 @@ const api = ports.apiserver
 const https = 443
 const ssh = 22
 const { kubelet } = ports
-const vxlan = 4789
 const { main, events } = ports.etcd
 
 const tcp = (from: Rule['from'], to: Side, port: number, reason: string): Rule => ({
@@ -43,16 +42,13 @@ const tcp = (from: Rule['from'], to: Side, port: number, reason: string): Rule =
   reason,
 })
 
-/** Cilium and Flannel use Linux's default port for VXLAN, which is older than the standard. */
-const linuxVxlan = 8472
-
 /** Additional node-to-node ports for each preset. Sources: Cilium's and Calico's system requirements. */
 const presetPorts: Partial<Record<NetworkingKind, readonly (readonly [port: number, reason: string])[]>> = {
   cilium: [
     [4240, 'health checks of Cilium'],
     [4244, 'Hubble of Cilium'],
   ],
-  calico: [[5473, 'Typha of Calico']],
+  calico: [[typhaPort, 'Typha of Calico']],
 }
 
 const pods = (from: Side, to: Side, kind: NetworkingKind): Rule[] => [
@@ -60,7 +56,7 @@ const pods = (from: Side, to: Side, kind: NetworkingKind): Rule[] => [
     from,
     to,
     protocol: 'udp',
-    port: kind === 'cilium' || kind === 'flannel' ? linuxVxlan : vxlan,
+    port: vxlanPortOf(kind),
     reason: 'pod network (VXLAN); webhooks fail without it',
   },
   ...(presetPorts[kind] ?? []).map(([port, reason]) => tcp(from, to, port, reason)),

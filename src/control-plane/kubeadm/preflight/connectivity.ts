@@ -5,7 +5,8 @@ import { ports } from '../../../base/constants.ts'
 import { error, type Problem } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { until } from '../../../base/until.ts'
-import type { Role } from '../../../spec/types.ts'
+import { isNetworkPreset, typhaPort, vxlanPortOf } from '../../../spec/networking.ts'
+import type { ClusterSpec, Role } from '../../../spec/types.ts'
 import { admitsVrrp, firewalldRemedy, readZones } from './firewalld.ts'
 
 /** A host with the role that it will have. */
@@ -33,13 +34,21 @@ export interface Connection {
   port: number
 }
 
-const vxlanPort = 4789
+type Port = Pick<Connection, 'protocol' | 'port'>
+
+/** What the pod network needs between all nodes. Unknown if the user has changed a preset's values. Pure. */
+export function podNetworkPorts({ networking: { kind }, charts = [] }: ClusterSpec['spec']): Port[] {
+  const isChanged = charts.some(({ name, values, valuesFrom }) => name === kind && (values || valuesFrom))
+  if (kind !== 'vxlan' && (!isNetworkPreset(kind) || isChanged)) return []
+  const tunnel: Port = { protocol: 'udp', port: vxlanPortOf(kind) }
+  return kind === 'calico' ? [tunnel, { protocol: 'tcp', port: typhaPort }] : [tunnel]
+}
 
 /** The connections that these hosts need between them. Pure. */
 export function neededConnections(
   peers: readonly Peer[],
   apiPort: number,
-  needsVxlan: boolean,
+  ofPods: readonly Port[],
 ): Connection[] {
   const { client, peer } = ports.etcd.main
   const pairs = peers.flatMap((from) =>
@@ -55,7 +64,7 @@ export function neededConnections(
       ...(from.role === 'master'
         ? [{ protocol: 'tcp', address: to.internalIp, port: ports.kubelet } as const]
         : []),
-      ...(needsVxlan ? [{ protocol: 'udp', address: to.internalIp, port: vxlanPort } as const] : []),
+      ...ofPods.map((one) => ({ ...one, address: to.internalIp })),
     ].map((target) => ({ from, to, ...target }))
   })
 }

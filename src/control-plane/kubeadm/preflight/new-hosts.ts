@@ -15,7 +15,13 @@ import { endpointName } from '../observe/endpoint-choice.ts'
 import { type HostsObservation, isBootstrapping, isForeign, observeHosts } from '../observe/hosts.ts'
 import { readSharedKubeletConfig } from '../observe/installation.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
-import { connectionProblems, neededConnections, type Peer, vrrpProblems } from './connectivity.ts'
+import {
+  connectionProblems,
+  neededConnections,
+  type Peer,
+  podNetworkPorts,
+  vrrpProblems,
+} from './connectivity.ts'
 import { initPreflight } from './kubeadm.ts'
 import { prerequisiteProblems } from './prerequisites.ts'
 import { driverIn, driverOf, readRuntime, runtimeProblems } from './runtime.ts'
@@ -79,7 +85,7 @@ async function examine(
       )
     })
   const problems = (await Promise.all(examined.map((one) => one.catch(asProblem)))).flat()
-  const connections = neededConnections(peers, apiPort, spec.networking.kind === 'vxlan')
+  const connections = neededConnections(peers, apiPort, podNetworkPorts(spec))
   const installed = peers.filter(({ host, isNew }) => {
     const own = facts.get(host.name)
     return isNew && own?.hasKubeadm && !own.files.includes('kubelet.conf') && !isBootstrapping(own)

@@ -14,7 +14,12 @@ import { readHostFacts } from '../host/facts.ts'
 import { addressIn } from '../host/hosts-file.ts'
 import { textIn } from '../manifests/master-files.ts'
 import { nodesAuthority } from '../manifests/needed-files.ts'
-import { connectionProblems, neededConnections, type Peer } from '../preflight/connectivity.ts'
+import {
+  connectionProblems,
+  neededConnections,
+  type Peer,
+  podNetworkPorts,
+} from '../preflight/connectivity.ts'
 import { initPreflight } from '../preflight/kubeadm.ts'
 import { kubeProxyProblems } from '../preflight/new-hosts.ts'
 import { prerequisiteProblems } from '../preflight/prerequisites.ts'
@@ -31,7 +36,7 @@ type Checked = FormerCluster & Roles
 
 export async function newHostProblems(lost: Checked): Promise<Problem[]> {
   const { cluster, former, data, masters, joining, survivors } = lost
-  const { kubernetesVersion, networking } = cluster.spec
+  const { kubernetesVersion } = cluster.spec
   const fresh = [...masters, ...joining].filter(({ state }) => state === 'fresh')
   const bare = fresh.flatMap(({ name, facts }) => (facts.hasKubeadm ? [] : name))
   const peers = [...masters, ...joining, ...survivors].map((one): Peer => {
@@ -46,7 +51,7 @@ export async function newHostProblems(lost: Checked): Promise<Problem[]> {
   })
   const ofHosts = await mapLimit(fresh, hostsAtOnce, (host) => examine(lost, host))
   // Afterwards, because this listens on the ports that must be free.
-  const connections = neededConnections(peers, apiPortIn(former.pods), networking.kind === 'vxlan')
+  const connections = neededConnections(peers, apiPortIn(former.pods), podNetworkPorts(cluster.spec))
   return [
     ...ofHosts.flat(),
     ...(bare.length > 0 ? unsupported(kubernetesVersion) : []),
