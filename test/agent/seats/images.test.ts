@@ -1,5 +1,6 @@
-import { expect, test } from 'vitest'
-import { untilImported } from '../../../src/agent/seats/node/images.ts'
+import { expect, test, vi } from 'vitest'
+import { loadMasterImages, untilImported } from '../../../src/agent/seats/node/images.ts'
+import { architecture, architectures } from '../../../src/assets/architecture.ts'
 
 test('an image that fails is tried again with growing pauses until it arrives, and holds up no other', async () => {
   const tried: string[] = []
@@ -36,4 +37,26 @@ test('without images nothing is said', async () => {
   )
 
   expect(said).toEqual([])
+})
+
+test.each([
+  ['its own architecture', architecture(), 1],
+  ['an unknown architecture', undefined, 1],
+  ['another architecture', architectures.find((one) => one !== architecture()), 0],
+])("a master downloads the masters' images for %s: %s, %i times", async (_, architecture, times) => {
+  const download = vi.fn().mockRejectedValue(new Error('no bucket'))
+  const value = JSON.stringify({ version: 1, archives: ['ab'], architecture })
+  const context = {
+    identity: { cluster: 'try', role: 'master' },
+    provider: { download },
+    store: { get: async () => ({ value }) },
+    // Ends the retries.
+    reportWaiting: () => {
+      throw new Error('reported')
+    },
+  }
+
+  await expect(loadMasterImages(context as never)).rejects.toThrow('reported')
+
+  expect(download).toHaveBeenCalledTimes(times)
 })

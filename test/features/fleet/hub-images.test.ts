@@ -34,20 +34,25 @@ test.each([
   expect(await nodesWithoutImages(session as never, { hub: 'hub' } as never)).toEqual(expected)
 })
 
-const nodeOf = (architecture: string, status: string) => ({
+const nodeOf = (architecture: string, status: string, labels = {}) => ({
+  metadata: { labels },
   status: { nodeInfo: { architecture }, conditions: [{ type: 'Ready', status }] },
 })
 
-async function engineImageFor(items: object[]): Promise<string> {
-  const { operation, remove } = testOperation()
+const engineImageFor = async (items: object[]): Promise<string> => (await programsFor(items)).engineImage
+
+/** @param abilities what the hub's cloud can do in addition */
+async function programsFor(items: object[], abilities = {}) {
+  const { operation: plain, remove } = testOperation()
   onTestFinished(remove)
+  const operation = { ...plain, cloud: async () => ({ ...(await plain.cloud('local')), ...abilities }) }
   await operation.store.put(keys.clusterSpec('try'), writeCluster(declare().cluster))
   const session = {
     operation,
     traits: new Map([['try', { isLocal: false }]]),
     reached: new Map([['try', { api: { list: async () => ({ items }) } }]]),
   }
-  return (await programsOf(session as never, { hub: 'try' } as never)).engineImage
+  return programsOf(session as never, { hub: 'try' } as never)
 }
 
 test.each(architectures)('a hub of %s machines gets their images while no node is Ready', async (arch) => {
@@ -63,4 +68,14 @@ test('a leftover node does not decide the architecture, but a second Ready one i
 
 test("a hub without nodes does not get the workstation's images", async () => {
   await expect(engineImageFor([])).rejects.toMatchObject({ code: 'cluster-not-ready' })
+})
+
+test("where only masters get the images, the engine selects their architecture and ignores the workers'", async () => {
+  const ofMasters = { [masterLabel]: '' }
+  const nodes = [nodeOf('arm64', 'True', ofMasters), nodeOf('amd64', 'True')]
+
+  expect(await programsFor(nodes, { upload: async () => {} })).toMatchObject({
+    engineImage: imageOf(engineRecipe('arm64')),
+    nodeSelector: { ...ofMasters, 'kubernetes.io/arch': 'arm64' },
+  })
 })

@@ -1,6 +1,7 @@
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { architecture } from '../../../assets/architecture.ts'
 import { pinnedImage } from '../../../base/constants.ts'
 import { messageOf } from '../../../base/errors.ts'
 import { keys } from '../../../state/store/keys.ts'
@@ -66,7 +67,9 @@ export async function loadMasterImages({
   const importAll = async (): Promise<void> => {
     const stored = await store.get(key)
     if (!stored || stored.value === (await readIfThere(mark))) return
-    for (const sha256 of masterImagesFormat.parse(stored.value, key).archives) {
+    const { archives, architecture: builtFor = architecture() } = masterImagesFormat.parse(stored.value, key)
+    if (builtFor !== architecture()) return
+    for (const sha256 of archives) {
       await download(sha256, archive)
       if (!(await command('sha256sum', [archive])).startsWith(`${sha256} `))
         throw new Error(`${sha256} is corrupt`)

@@ -35,17 +35,19 @@ async function readyNodes(session: Session, { hub }: Fleet): Promise<Node[]> {
 
 /**
  * A node that is not Ready may be a leftover, so it counts only while none is Ready.
- * @throws InvalidInputError if the hub has machines of several architectures
+ * @param mastersOnly whether the other machines get no images
+ * @throws InvalidInputError if these machines have several architectures
  * @throws HoldfastError `cluster-not-ready` if no node has reported one
  */
-async function architectureOf(session: Session, fleet: Fleet): Promise<Architecture> {
+async function architectureOf(session: Session, fleet: Fleet, mastersOnly: boolean): Promise<Architecture> {
   if (isLocal(session, fleet)) return architecture()
   const { items } = await reach(session, fleet.hub).api.list<Node>('/api/v1/nodes')
-  const nodes = items.some(isReady) ? items.filter(isReady) : items
+  const all = items.filter(({ metadata }) => !mastersOnly || masterLabel in (metadata?.labels ?? {}))
+  const nodes = all.some(isReady) ? all.filter(isReady) : all
   const [kind, other] = new Set(nodes.flatMap(({ status }) => status?.nodeInfo?.architecture || []))
   if (other)
     throw new InvalidInputError(
-      `${fleet.hub} has both ${kind} and ${other} machines`,
+      `${fleet.hub} has both ${kind} and ${other} ${mastersOnly ? 'masters' : 'machines'}`,
       [],
       'Specify a hub with a single architecture.',
     )
@@ -57,12 +59,13 @@ async function architectureOf(session: Session, fleet: Fleet): Promise<Architect
 
 async function recipesOf(session: Session, fleet: Fleet) {
   const { home, report, stop } = session.operation
-  const arch = await architectureOf(session, fleet)
+  const cluster = await openCluster(session.operation, fleet.hub)
+  const arch = await architectureOf(session, fleet, cluster.cloud.upload !== undefined)
   const context = await assetContext({ cache: home.cache, report, stop })
   const [engine, node] = [engineRecipe(arch), nodeImageRecipe(arch, context)]
-  const cluster = await openCluster(session.operation, fleet.hub)
   const isKept = isLocal(session, fleet) || cluster.cloud.upload !== undefined
   return {
+    arch,
     context,
     engine,
     node,
@@ -73,19 +76,20 @@ async function recipesOf(session: Session, fleet: Fleet) {
 
 /** Does not build the images. */
 export async function programsOf(session: Session, fleet: Fleet): Promise<Programs> {
-  const [{ engine, node, cluster, label }, { path }] = await Promise.all([
+  const [{ arch, engine, node, cluster, label }, { path }] = await Promise.all([
     recipesOf(session, fleet),
     cachedAgent(loopEntry, session.operation.home.cache),
   ])
   const loop = await readFile(path, 'utf8')
-  const masters = cluster.cloud.upload && { [masterLabel]: '' }
+  // A rolling update then refuses to replace the masters with ones that cannot run the images.
+  const masters = cluster.cloud.upload && { [masterLabel]: '', 'kubernetes.io/arch': arch }
   const nodeSelector = label ? { [marks.images]: label } : masters
   return { engineImage: imageOf(engine), nodeImage: imageOf(node), loop, nodeSelector }
 }
 
 /** @returns the engine's CRDs */
 export async function loadImages(session: Session, fleet: Fleet): Promise<Manifest[]> {
-  const { context, engine, node, cluster, label } = await recipesOf(session, fleet)
+  const { arch, context, engine, node, cluster, label } = await recipesOf(session, fleet)
   const { cloud } = cluster
   const assets = [await obtain(node, context), await obtain(engine, context)] as const
   // Upload first, so that a master that starts in the meantime gets the images either at boot or from the import.
@@ -96,16 +100,28 @@ export async function loadImages(session: Session, fleet: Fleet): Promise<Manife
       await cloud.upload(fleet.hub, { path, sha256 })
       archives.push(sha256)
     }
-    await session.operation.store.put(keys.masterImages(fleet.hub), masterImagesFormat.write({ archives }))
+    await session.operation.store.put(
+      keys.masterImages(fleet.hub),
+      masterImagesFormat.write({ archives, architecture: arch }),
+    )
   }
   const nodes = label ? await readyNodes(session, fleet) : []
   // Member hosts may have the same names as hub hosts.
   const operation = label ? session.operation.fork({}) : session.operation
   const hub = label ? await openCluster(operation, fleet.hub) : cluster
+  const only =
+    cloud.upload &&
+    (await cloud.observe(fleet.hub)).machines.flatMap(({ id, role }) => (role === 'master' ? id : []))
   const imports: string[] = []
   const onImported = (id: string): number => imports.push(id)
   for (const { dir, name } of assets)
-    await loadImage(operation, hub, { source: name, path: join(dir, 'image.tar'), isOwn: true, onImported })
+    await loadImage(operation, hub, {
+      source: name,
+      path: join(dir, 'image.tar'),
+      isOwn: true,
+      only,
+      onImported,
+    })
   for (const { metadata: { name } = {} } of nodes)
     if (imports.filter((id) => id === name).length === assets.length)
       await labelNode(session, fleet, name, label)
