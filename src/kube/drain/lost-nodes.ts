@@ -6,22 +6,37 @@ import { nodePath } from '../kubeadm/nodes.ts'
 import { tolerationSeconds } from '../scheduling/filters.ts'
 import { replicaOf } from '../scheduling/replica.ts'
 import { controllerOf } from '../workloads/read.ts'
-import { nameOf, pathOf, toLeavingPod } from './pods.ts'
+import { type LeavingPod, nameOf, pathOf, toLeavingPod } from './pods.ts'
 
 /*
- * Kubernetes never evicts a pod that tolerates every taint, as Calico's Typha and operator do. Deleting the Node would
- * free them, but it also deletes PVCs and lets a StatefulSet run a pod twice, so only `host gone` does that.
+ * Kubernetes evicts a lost node's pods after five minutes, and never those that tolerate every taint, as Calico's Typha
+ * and operator do. Deleting the Node would free them, but it also deletes PVCs and lets a StatefulSet run a pod twice,
+ * so only `host gone` does that.
  */
 
 type Api = Pick<KubeApi, 'each' | 'tryGet' | 'patch' | 'delete'>
 
 export const replacedWithin = { timeoutMs: 60_000, everyMs: 500 }
 
-/** A pod with a PVC may tolerate a lost node so that its volume never has two writers. Pure. */
-function isStuck(pod: Pod): boolean {
-  const replica = replicaOf(pod, new Map())
+interface StatelessPod extends LeavingPod {
+  owner: string | undefined
+  node: string
+  isNeverEvicted: boolean
+}
+
+/** The pod, if it belongs to a ReplicaSet and has no volume that could get two writers. Pure. */
+function statelessIn(pod: Pod): StatelessPod[] {
+  const [replica, controller] = [replicaOf(pod, new Map()), controllerOf(pod)]
   const hasClaims = replica.claims.length > 0 || pod.spec?.volumes?.some(({ ephemeral }) => ephemeral)
-  return controllerOf(pod)?.kind === 'ReplicaSet' && !hasClaims && tolerationSeconds(replica) === Infinity
+  if (controller?.kind !== 'ReplicaSet' || hasClaims) return []
+  const isNeverEvicted = tolerationSeconds(replica) === Infinity
+  return [{ ...toLeavingPod(pod), owner: controller.uid, node: replica.node, isNeverEvicted }]
+}
+
+/** The pods on lost nodes that would never leave, or that have no replica on another node. Pure. */
+function toReplace(pods: readonly StatelessPod[], lost: readonly string[]): StatelessPod[] {
+  const served = new Set(pods.flatMap(({ owner, node }) => (node && !lost.includes(node) ? [owner] : [])))
+  return pods.filter((pod) => lost.includes(pod.node) && (pod.isNeverEvicted || !served.has(pod.owner)))
 }
 
 /** The controller of each pod that the scheduler has placed, or has found no room for. */
@@ -31,7 +46,7 @@ const readPlaced = (api: Api): Promise<(string | undefined)[]> =>
   )
 
 /**
- * Replaces the stateless pods that would stay on these nodes for ever. Safe to rerun.
+ * Replaces the stateless pods on these nodes that cannot wait for Kubernetes. Safe to rerun.
  * @returns their names
  * @throws Error if a replacement does not appear
  */
@@ -39,11 +54,7 @@ export async function leaveLostNodes(api: Api, names: readonly string[]): Promis
   const nodes = (await Promise.all(names.map((name) => api.tryGet<Node>(nodePath(name))))).flatMap(
     (node) => node ?? [],
   )
-  const stuck = await collect(api, '/api/v1/pods', (pod: Pod) =>
-    names.includes(pod.spec?.nodeName ?? '') && isStuck(pod)
-      ? [{ ...toLeavingPod(pod), owner: controllerOf(pod)?.uid }]
-      : [],
-  )
+  const stuck = toReplace(await collect(api, '/api/v1/pods', statelessIn), names)
   const setRoom = (room: (node: Node) => unknown): Promise<unknown> =>
     Promise.all(
       nodes.map((node) =>
@@ -55,7 +66,7 @@ export async function leaveLostNodes(api: Api, names: readonly string[]): Promis
   try {
     if (stuck.length === 0) return []
     const before = await readPlaced(api)
-    // No taint keeps the replacements away, but a full node does.
+    // A lost node looks ready at first, and no taint keeps all replacements away. A full node does.
     await setRoom(() => '0')
     // A budget cannot protect a pod that no longer runs, so this is not an eviction.
     for (const pod of stuck) await api.delete(pathOf(pod), { preconditions: { uid: pod.uid } })

@@ -61,8 +61,21 @@ test('replicas that tolerate every taint move to a live node, and the lost nodes
   expect(rooms).toEqual(untouched)
 })
 
+test('an ordinary pod is left to Kubernetes, unless it has no replica on a live node', async () => {
+  const replica = (name, node) => podOf(name, node, { owner: name.split('-')[0], tolerations: byDefault })
+  const { api, active } = clusterWith([
+    replica('dns-1', 'a'),
+    replica('dns-2', 'b'),
+    replica('web-1', 'b'),
+    replica('web-2', 'c'),
+  ])
+
+  await leaveLostNodes(api, ['b', 'c'])
+
+  expect(active()).toEqual(['dns-1@a', 'dns-2@b', 'web-1-new@a', 'web-2-new@a'])
+})
+
 test.each([
-  ['that Kubernetes evicts itself', { tolerations: byDefault }],
   ['of a StatefulSet', { kind: 'StatefulSet' }],
   ['of a DaemonSet', { kind: 'DaemonSet' }],
   ['with a PVC', { volumes: [{ persistentVolumeClaim: { claimName: 'data' } }] }],

@@ -307,13 +307,13 @@ const startControlPlanes = (rebuilding: Rebuilding, members: readonly Survivor[]
 
 /** A failure only warns, because the comparison of the applications shows whether it matters. */
 const leaveLostHosts = ({ context, report, lost }: Rebuilding): Promise<void> =>
-  asStep(report, 'leave', `Replace the pods that would stay on ${lost.join(', ')}`, async () => {
+  asStep(report, 'leave', `Replace stateless pods on ${lost.join(', ')}`, async () => {
     try {
       const replaced = await leaveLostNodes(await context.api(), lost)
       if (replaced.length > 0) report({ type: 'note', message: `Replaced ${replaced.join(', ')}` })
     } catch (error) {
       const remedy = '`holdfast host gone HOST --yes` frees all pods of a lost host.'
-      warn(report, `Pods that tolerate every taint may stay on a lost host: ${messageOf(error)}. ${remedy}`)
+      warn(report, `Pods may stay on a lost host: ${messageOf(error)}. ${remedy}`)
     }
   })
 

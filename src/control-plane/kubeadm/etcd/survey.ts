@@ -214,7 +214,7 @@ export async function surveyHosts(
   if (lost.length > 0)
     report({
       type: 'note',
-      message: `Stateless pods that Kubernetes would never evict from ${andList(lost)} will be replaced.`,
+      message: `Stateless pods on ${andList(lost)} will be replaced if they have no other replica, or tolerate every taint.`,
     })
   const damaged = found.find((copy) => decision.do === 'rebuild' && decision.from === copy && copy.unreadable)
   const source = sources.find(({ host }) => host.name === damaged?.where)?.host
