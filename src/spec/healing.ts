@@ -48,7 +48,7 @@ export function healingProblems({ repair = {}, hosts = [] }: ClusterSpec['spec']
       error(
         path,
         'a spare cannot replace the only master, because etcd fails with it',
-        'Use three masters, or give this host the role node.',
+        'Use three masters, or give this host the role node, as `host convert --spares none` does.',
       ),
     )
   if (pool > largestPool)

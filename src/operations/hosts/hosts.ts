@@ -223,7 +223,7 @@ async function mastersWithout(
   throw new HoldfastError('host-needed', `${name} is a master, and no worker can replace it`, {
     remedy:
       survivor !== undefined
-        ? `Add one with \`holdfast host add ADDRESS\`, or convert back to one master first: \`holdfast host convert ${cluster} --masters ${survivor} --yes\`.`
+        ? `Add one with \`holdfast host add ADDRESS\`, or convert back to one master first: \`holdfast host convert ${cluster} --masters ${survivor} --spares none --yes\`.`
         : 'Add another host first, with `holdfast host add ADDRESS`.',
   })
 }

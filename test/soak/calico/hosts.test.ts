@@ -133,7 +133,7 @@ describe.runIf(usesRealImages)('Calico under an adopted cluster', { timeout: 20 
   })
 
   test('runs all its controllers again once the lost hosts are removed', async () => {
-    await run(['host', 'convert', 'shop', '--masters=host-d', '--no-taint', '--yes'])
+    await run(['host', 'convert', 'shop', '--masters=host-d', '--spares=none', '--no-taint', '--yes'])
     for (const name of names('bc')) await run(['host', 'gone', name, '--yes'])
 
     await untilCalicoIsAvailable(site)
