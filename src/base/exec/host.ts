@@ -22,6 +22,8 @@ export interface RunOptions {
   timeoutMs?: number
   /** Text that must never appear in an error. */
   secrets?: readonly string[]
+  /** Reads standard output as bytes, in place of `stdout`. If it fails, the command is killed. */
+  readOutput?: (bytes: AsyncIterable<Buffer>) => Promise<void>
 }
 
 export interface CommandResult {

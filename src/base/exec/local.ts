@@ -86,15 +86,26 @@ export async function runCommand(command: LocalCommand): Promise<CommandResult> 
   const [file, ...args] = argv
   const { secrets = [], timeoutMs = defaultTimeoutMs } = options
   if (!file) throw failed(host, shown, undefined, 'no command', secrets)
-  const { stdout, stderr, exitCode, signal, timedOut, startError } = await runProcess(file, args, {
+  const { stdout, stderr, exitCode, signal, timedOut, startError, readError } = await runProcess(file, args, {
     timeoutMs,
     ownGroup: true,
     env: command.exactEnv ?? { ...process.env, ...options.env },
     input: command.inputFd ?? options.input ?? '',
     onOutput: command.onOutput,
+    readOutput: options.readOutput,
   })
   if (startError) throw failed(host, shown, undefined, startError.message, secrets, 'could not be started')
   if (timedOut) throw failed(host, shown, undefined, stderr, secrets, `timed out after ${timeoutMs} ms`)
+  // A full disk on this side also ends the command, because its output is closed.
+  if (readError !== undefined)
+    throw failed(
+      host,
+      shown,
+      exitCode || undefined,
+      stderr,
+      secrets,
+      `reading its output: ${messageOf(readError)}`,
+    )
   if (exitCode !== 0) throw failed(host, shown, exitCode, stderr, secrets, signal)
   return { stdout, stderr }
 }

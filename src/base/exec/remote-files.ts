@@ -1,6 +1,8 @@
 import { randomBytes } from 'node:crypto'
+import { createWriteStream } from 'node:fs'
 import { open } from 'node:fs/promises'
-import { gunzipSync } from 'node:zlib'
+import { pipeline } from 'node:stream/promises'
+import { createGunzip } from 'node:zlib'
 import { messageOf } from '../errors.ts'
 import { timeLimitMs } from '../time-limit.ts'
 import { type CommandResult, type Host, HostCommandError, type RunOptions } from './host.ts'
@@ -50,37 +52,23 @@ export function remoteFiles(name: string, run: RunThere): Pick<Host, 'readFile' 
   }
 }
 
-const partTimeoutMs = 5 * 60_000
-const readPart = 'dd if="$1" bs=1M skip="$2" count="$3" 2>/dev/null | $4 | base64 -w0'
+const chunkSize = 2 ** 20
 
-interface DownloadOptions {
-  /** Small enough for one string, even if nothing can be compressed. Default: 32. */
-  partMib?: number
-  /** Stops the download after this chunk, for preallocated files. */
-  isEnd?: (part: Buffer) => boolean
-  /** Default: true. An encrypted file does not shrink, and trying takes longer than sending it. */
-  compresses?: boolean
-}
-
-/** Copies a machine's file to this workstation. */
+/**
+ * Copies a machine's file to this workstation.
+ * @param compresses false for an encrypted file. It does not shrink, and trying takes longer than sending it.
+ */
 export async function download(
   host: Host,
   remotePath: string,
   localPath: string,
-  { partMib = 32, isEnd = () => false, compresses = true }: DownloadOptions = {},
+  { compresses = true } = {},
 ): Promise<void> {
-  const file = await open(localPath, 'w', 0o600)
-  try {
-    for (let at = 0; ; at += partMib) {
-      const words = [remotePath, String(at), String(partMib), compresses ? 'gzip -1' : 'cat']
-      const { stdout } = await host.run(['sh', '-c', readPart, 'sh', ...words], { timeoutMs: partTimeoutMs })
-      const sent = Buffer.from(stdout, 'base64')
-      const part = compresses ? gunzipSync(sent) : sent
-      await file.writeFile(part)
-      if (part.length < partMib * 2 ** 20 || isEnd(part)) break
-    }
-    await file.sync()
-  } finally {
-    await file.close()
+  const sizeBytes = Number((await host.run(['stat', '-Lc', '%s', '--', remotePath])).stdout)
+  async function readOutput(bytes: AsyncIterable<Buffer>): Promise<void> {
+    const file = createWriteStream(localPath, { mode: 0o600, flush: true, highWaterMark: chunkSize })
+    await (compresses ? pipeline(bytes, createGunzip({ chunkSize }), file) : pipeline(bytes, file))
   }
+  const program = compresses ? (['gzip', '-1c'] as const) : (['cat'] as const)
+  await host.run([...program, '--', remotePath], { timeoutMs: timeLimitMs(sizeBytes), readOutput })
 }

@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process'
+import type { Readable } from 'node:stream'
 import { tryCall } from '../errors.ts'
 
 export interface ProcessOptions {
@@ -22,6 +23,8 @@ export interface ProcessOptions {
   killAfterMs?: number
   /** Receives standard output and standard error as they arrive. */
   onOutput?: (text: string) => void
+  /** Reads standard output as bytes, in place of `stdout`. If it fails, the process is killed. */
+  readOutput?: ((bytes: AsyncIterable<Buffer>) => Promise<void>) | undefined
 }
 
 export interface ProcessResult {
@@ -32,6 +35,8 @@ export interface ProcessResult {
   signal: NodeJS.Signals | undefined
   timedOut: boolean
   startError?: NodeJS.ErrnoException
+  /** What `readOutput` threw. */
+  readError?: unknown
 }
 
 /** A runaway command must not exhaust our memory. */
@@ -83,7 +88,15 @@ export async function runProcess(
     if (options.graceful) terminate((signal) => child.kill(signal))
     else kill()
   })
-  for (const name of ['stdout', 'stderr'] as const)
+  const reading = options.readOutput?.(child.stdout as Readable).then(
+    () => ({}),
+    (readError: unknown) => {
+      // The process may have failed first, and then its exit code says more.
+      after(200, kill)
+      return { readError }
+    },
+  )
+  for (const name of reading ? (['stderr'] as const) : (['stdout', 'stderr'] as const))
     child[name]?.setEncoding('utf8').on('data', (text: string) => {
       if (overflowed || output[name].length >= keptOutputChars) return
       output[name] += text
@@ -99,12 +112,13 @@ export async function runProcess(
   if (options.killOnExit) killedOnExit.add(target)
 
   await new Promise((resolve) => child.once('close', resolve))
+  const read = await reading
   for (const timer of timers) clearTimeout(timer)
   stop?.removeEventListener('abort', onStop)
   killedOnExit.delete(target)
   if (stop?.aborted) signalAll('SIGKILL')
   const exitCode = overflowed ? undefined : (child.exitCode ?? undefined)
-  return { ...output, exitCode, signal: child.signalCode ?? undefined, timedOut }
+  return { ...output, ...read, exitCode, signal: child.signalCode ?? undefined, timedOut }
 }
 
 export const failedToStart = (startError: NodeJS.ErrnoException): ProcessResult => ({

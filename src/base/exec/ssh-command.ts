@@ -56,6 +56,29 @@ export function afterStart(id: string, text: string): string | undefined {
   return at < 0 ? undefined : text.slice(at + id.length + 1)
 }
 
+/** The same for bytes. `read` runs only if the command starts. @param onGreeting gets all that came before */
+export async function readAfterStart(
+  id: string,
+  bytes: AsyncIterable<Buffer>,
+  onGreeting: (text: string) => void,
+  read: (bytes: AsyncIterable<Buffer>) => Promise<void>,
+): Promise<void> {
+  const [mark, chunks] = [`${id}\n`, bytes[Symbol.asyncIterator]()]
+  let head = Buffer.alloc(0)
+  while (!head.includes(mark)) {
+    const { done, value } = await chunks.next()
+    if (done) return onGreeting(head.toString())
+    head = Buffer.concat([head, value])
+  }
+  const start = head.indexOf(mark) + mark.length
+  onGreeting(head.toString('utf8', 0, start))
+  async function* rest(): AsyncGenerator<Buffer> {
+    yield head.subarray(start)
+    yield* { [Symbol.asyncIterator]: () => chunks }
+  }
+  await read(rest())
+}
+
 /** The stderr of a command that exited with 255; undefined if `ssh` did, because the connection broke. */
 export const commandStderr = (id: string, stderr: string): string | undefined =>
   stderr.endsWith(`${id}\n`) ? stderr.slice(0, -id.length - 1) : undefined

@@ -18,6 +18,7 @@ import {
   commandLine,
   killScript,
   quote,
+  readAfterStart,
   terminalScript,
   wrapperScript,
 } from './ssh-command.ts'
@@ -102,7 +103,12 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
     needs: SudoNeeds | undefined,
   ) {
     makeFolder(folder)
-    const { env = {}, input = '', ...rest } = options
+    const { env = {}, input = '', readOutput, ...rest } = options
+    let greeting = ''
+    const onGreeting = (text: string): void => {
+      greeting = text
+      onOutput?.(text)
+    }
     const line = commandLine(id, command, env)
     // With a file as standard input, the command has to be an argument.
     const script = wrapperScript(id, inputFd === undefined ? undefined : line)
@@ -117,11 +123,15 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
       host: name,
       argv: ssh(['-T'], remote),
       shown: command,
-      options: { ...rest, input: `${first}${line}\n${input}` },
+      options: {
+        ...rest,
+        input: `${first}${line}\n${input}`,
+        readOutput: readOutput && ((bytes) => readAfterStart(id, bytes, onGreeting, readOutput)),
+      },
       inputFd,
       onOutput,
     })
-    const own = afterStart(id, stdout)
+    const own = afterStart(id, greeting + stdout)
     // A forced command can print a message and exit with 0.
     if (own === undefined) throw new HostCommandError({ host: name, command: 'ssh', exitStatus: 0, stderr })
     return { stdout: own, stderr: afterStart(id, stderr) ?? '' }

@@ -1,29 +1,70 @@
 import { randomBytes } from 'node:crypto'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { expect, test, vi } from 'vitest'
 import { localHost } from '../../../src/base/exec/local.ts'
 import { download } from '../../../src/base/exec/remote-files.ts'
+import { readAfterStart } from '../../../src/base/exec/ssh-command.ts'
 import { scratch } from '../../assets/scratch.ts'
 
-const mib = 2 ** 20
-
-test('a file arrives whole, in parts', async () => {
+async function fileOf(bytes: number) {
   const folder = await scratch()
-  const content = randomBytes(2 * mib + 7)
-  await writeFile(join(folder, 'there'), content)
+  const [content, there, here] = [randomBytes(bytes), join(folder, 'there'), join(folder, 'here')]
+  await writeFile(there, content)
+  return { content, there, here }
+}
 
-  await download(localHost(), join(folder, 'there'), join(folder, 'here'), { partMib: 1 })
+test.each([
+  [0, true],
+  [0, false],
+  [2 ** 21 + 7, true],
+  [70_000_001, false],
+])('%i bytes arrive whole, with two commands (compressed: %s)', async (bytes, compresses) => {
+  const { content, there, here } = await fileOf(bytes)
+  const host = localHost()
+  const run = vi.spyOn(host, 'run')
 
-  expect((await readFile(join(folder, 'here'))).equals(content)).toBe(true)
+  await download(host, there, here, { compresses })
+
+  expect((await readFile(here)).equals(content)).toBe(true)
+  expect(run).toHaveBeenCalledTimes(2)
 })
 
-test('a file with space for more is read up to the first unused part', async () => {
-  const folder = await scratch()
-  await writeFile(join(folder, 'there'), Buffer.concat([randomBytes(10), Buffer.alloc(5 * mib)]))
-  const isEnd = (part: Buffer) => part.every((byte) => byte === 0)
+test.each([true, false])(
+  'what cannot be read is not taken for an empty file (compressed: %s)',
+  async (compresses) => {
+    const { here } = await fileOf(0)
 
-  await download(localHost(), join(folder, 'there'), join(folder, 'here'), { partMib: 1, isEnd })
+    await expect(download(localHost(), `${here}.missing`, here, { compresses })).rejects.toThrow(
+      'No such file',
+    )
+    await expect(download(localHost(), join(here, '..'), here, { compresses })).rejects.toThrow(
+      /is a directory/i,
+    )
+  },
+)
 
-  expect(await readFile(join(folder, 'here'))).toHaveLength(2 * mib)
+test('a full disk on the workstation is named', async () => {
+  const { there } = await fileOf(2 ** 23)
+
+  await expect(download(localHost(), there, '/dev/full')).rejects.toThrow('no space left')
+})
+
+test("a login script's output is no part of the bytes, however they are split", async () => {
+  const sent = Buffer.concat([Buffer.from('Welcome\nid\n'), Buffer.from([255, 0]), Buffer.from('id\n')])
+  for (let at = 0; at <= sent.length; at++) {
+    const seen: Buffer[] = []
+    const chunks = Readable.from([sent.subarray(0, at), sent.subarray(at)])
+
+    await readAfterStart(
+      'id',
+      chunks,
+      (text) => seen.push(Buffer.from(text)),
+      async (bytes) => void seen.push(await buffer(bytes)),
+    )
+
+    expect(seen).toEqual([sent.subarray(0, 11), sent.subarray(11)])
+  }
 })

@@ -11,7 +11,10 @@ async function recover(returning?: 'quorum' | 'host') {
   const answer = async (what: string) => (isBack(what) ? { members: [] } : Promise.reject(new Error('down')))
   const host = {
     name: 'a',
-    run: async () => ({ stdout: gzipSync('snapshot').toString('base64') }),
+    async run(_, { readOutput } = {}) {
+      await readOutput?.([gzipSync('snapshot')])
+      return { stdout: '8' }
+    },
     upload: async () => {},
     writeFile,
   }

@@ -218,14 +218,15 @@ function hostOf(cluster: SimulatedCluster, machine: Booted) {
     'renew-kubelet': () => {},
     'token-keys': () => {},
   }
-  async function run(words: string[], { input } = {}): Promise<string | undefined> {
+  async function run(words: string[], { input, readOutput } = {}): Promise<string | undefined> {
     const line = words.join(' ')
     if (line.includes('BEGIN CERTIFICATE')) return certificateFiles(machine)
     if (line.includes('mountpoint -q')) return '1000000 4096\n0\n'
     if (line === 'test -e /etc/kubernetes/pki/etcd/peer.crt') return undefined
-    if (line.includes('dd if=')) {
-      const { raw } = [volume.current, ...volume.aside][Number.parseInt(words[4], 10)].objects
-      return gzipSync(snapshotWith(raw)).toString('base64')
+    if (words[0] === 'stat') return '4096'
+    if (words[0] === 'gzip') {
+      const { raw } = [volume.current, ...volume.aside][Number.parseInt(words[3], 10)].objects
+      return readOutput([gzipSync(snapshotWith(raw))])
     }
     const [name, version] = words.slice(-2)
     if (name !== 'hello' && name !== 'copies') change(cluster)
