@@ -10,6 +10,7 @@ interface Timed {
 
 export const comparison: Measurement = {
   name: 'comparison',
+  runsSource: true,
   title: 'Comparing applications with 500 Nodes and 20,000 pods',
   async run(bench) {
     const kubeconfig = join(bench.folder, 'stand-in-kubeconfig')

@@ -46,8 +46,7 @@ export async function createFleet(bench: Bench): Promise<void> {
 
 export async function deleteFleet(bench: Bench): Promise<void> {
   await bench.holdfast(['fleet', 'delete', fleetName, '--yes'], { mayFail: true })
-  for (const cluster of [hub, east, west])
-    await bench.holdfast(['delete', 'cluster', cluster, '--yes', '--delete-data'], { mayFail: true })
+  for (const cluster of [hub, east, west]) await bench.deleteCluster(cluster)
 }
 
 export const untilWorking = (bench: Bench): Promise<unknown> =>

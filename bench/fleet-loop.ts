@@ -23,6 +23,7 @@ interface Times {
 
 export const fleetLoop: Measurement = {
   name: 'fleet-loop',
+  runsSource: true,
   title: `Fleet control loop with ${few} and ${many} simulated members`,
   async run({ rounds }) {
     const [small, large] = [await measure(few, rounds), await measure(many, rounds)]

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { isErrno, messageOf } from '../src/base/errors.ts'
+import { measureAgainst, openRival } from './against.ts'
 import { agent } from './agent.ts'
 import { answers } from './answers.ts'
 import { backupSize } from './backup-size.ts'
@@ -84,7 +85,7 @@ const measurements: readonly Measurement[] = [
 
 const usage = `Measures Holdfast and asserts the bounds: exit code 1 when one does not hold.
 
-  npm run bench -- [--only NAME[,NAME…]] [--rounds N] [--idle SECONDS] [--folder DIR] [--out DIR] [--keep]
+  npm run bench -- [--only NAME[,NAME…]] [--against COMMIT] [--rounds N] [--idle SECONDS] [--folder DIR] [--out DIR] [--keep]
 
 ${measurements.map(({ name, title }) => `  ${name.padEnd(20)}${title}`).join('\n')}
 `
@@ -92,6 +93,7 @@ ${measurements.map(({ name, title }) => `  ${name.padEnd(20)}${title}`).join('\n
 const { values: flags } = parseArgs({
   options: {
     only: { type: 'string' },
+    against: { type: 'string' },
     rounds: { type: 'string', default: '5' },
     idle: { type: 'string', default: '120' },
     folder: { type: 'string', default: join(tmpdir(), 'holdfast-bench') },
@@ -119,6 +121,7 @@ async function main(): Promise<number> {
     rounds,
     idleSeconds: Number(flags.idle),
   })
+  const rival = flags.against && (await openRival(bench, git('rev-parse', '--short=8', flags.against)))
   const file = join(flags.out ?? import.meta.dirname, 'results.json')
   const docs = join(import.meta.dirname, '..', 'docs')
   const results: BenchResults = { machine: thisMachine(), sections: flags.only ? await earlier(file) : [] }
@@ -127,16 +130,16 @@ async function main(): Promise<number> {
   try {
     for (const measurement of measurements.filter(({ name }) => wanted.includes(name))) {
       bench.say(`== ${measurement.title}`)
-      const { name, title, runsOnce } = measurement
+      const { name, title, runsOnce, runsSource } = measurement
       const about = {
         name,
         title,
         at: new Date().toISOString(),
         commit,
         processor: thisProcessor(),
-        rounds: runsOnce ? 1 : rounds,
+        rounds: runsOnce && (!rival || runsSource) ? 1 : rounds,
       }
-      const section = await measurement.run(bench).then(
+      const section = await (rival ? measureAgainst(measurement, bench, rival) : measurement.run(bench)).then(
         (figures): MeasuredSection => ({ ...about, figures }),
         (error: unknown): MeasuredSection => ({ ...about, figures: [], error: messageOf(error) }),
       )
@@ -173,8 +176,12 @@ async function earlier(file: string): Promise<MeasuredSection[]> {
 
 function describeCommit(): string {
   try {
-    return execFileSync('git', ['describe', '--always', '--dirty'], { encoding: 'utf8' }).trim()
+    return git('describe', '--always', '--dirty')
   } catch {
     return 'unknown'
   }
+}
+
+function git(...words: string[]): string {
+  return execFileSync('git', words, { encoding: 'utf8' }).trim()
 }

@@ -17,6 +17,8 @@ export interface Measurement {
   readonly title: string
   /** It ignores `--rounds`. */
   readonly runsOnce?: boolean
+  /** It measures this checkout's modules, and not the executable. */
+  readonly runsSource?: boolean
   run(bench: Bench): Promise<Figure[]>
 }
 
@@ -34,6 +36,8 @@ export interface Bench {
   say(text: string): void
   /** The released executable for this computer. */
   executable: string
+  /** Its assets, if they are not in the user's cache. */
+  cache: string | undefined
   /** Runs it under the bench's own home. */
   holdfast(args: readonly string[], options?: { timeoutMs?: number; mayFail?: boolean }): Promise<CommandRun>
   /** Runs another program with the same home and kubeconfig. */
@@ -42,7 +46,7 @@ export interface Bench {
   start(args: readonly string[]): ChildProcessByStdio<null, Readable, null>
   /** Starts the bench's cluster if necessary. Most measurements share it. */
   ensureCluster(): Promise<void>
-  deleteCluster(): Promise<void>
+  deleteCluster(name?: string): Promise<void>
 }
 
 export interface CommandRun {

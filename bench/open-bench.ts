@@ -7,11 +7,11 @@ import type { Bench, CommandRun } from './measurement.ts'
 import { upArguments } from './time-up.ts'
 
 /** Builds the release's executable for this computer, and returns its path. */
-export function buildExecutable(folder: string): string {
+export function buildExecutable(folder: string, source = join(import.meta.dirname, '..')): string {
   mkdirSync(folder, { recursive: true, mode: 0o700 })
   rmSync(join(folder, 'releases'), { recursive: true, force: true })
   const system = `linux-${architecture()}`
-  const dist = join(import.meta.dirname, '../scripts/dist.ts')
+  const dist = join(source, 'scripts/dist.ts')
   execFileSync(process.execPath, [dist, '--out', folder, system], {
     stdio: ['ignore', 'ignore', 'inherit'],
   })
@@ -25,8 +25,10 @@ export async function openBench(options: {
   rounds: number
   idleSeconds: number
   cluster?: string
+  /** Another commit's assets. */
+  cache?: string | undefined
 }): Promise<Bench> {
-  const { folder, executable } = options
+  const { folder, executable, cache } = options
   await mkdir(folder, { recursive: true, mode: 0o700 })
   const env: NodeJS.ProcessEnv = {
     ...process.env,
@@ -34,6 +36,7 @@ export async function openBench(options: {
     KUBECONFIG: join(folder, 'kubeconfig'),
     HOLDFAST_RELEASES: join(folder, 'releases'),
     NO_COLOR: '1',
+    ...(cache && { HOLDFAST_CACHE: cache }),
   }
   for (const name of ['HOLDFAST_CLUSTER', 'HOLDFAST_STATE_STORE', 'XDG_DATA_HOME']) delete env[name]
   const cluster = options.cluster ?? 'bench'
@@ -53,6 +56,7 @@ export async function openBench(options: {
     folder,
     cluster,
     executable,
+    cache,
     holdfast,
     program,
     start: (args) => spawn(executable, args, { env, stdio: ['ignore', 'pipe', 'inherit'] }),
@@ -61,9 +65,11 @@ export async function openBench(options: {
       if (!up) await holdfast(upArguments(cluster), { timeoutMs: 3_600_000 })
       up = true
     },
-    async deleteCluster() {
-      up = false
-      await holdfast(['delete', 'cluster', cluster, '--yes', '--delete-data'], { mayFail: true })
+    async deleteCluster(name = cluster) {
+      if (name === cluster) up = false
+      // An earlier commit may not ask for this consent.
+      const consent = (await holdfast(['delete', 'cluster', '--help'])).stdout.match(/--delete-data/) ?? []
+      await holdfast(['delete', 'cluster', name, '--yes', ...consent], { mayFail: true })
     },
   }
 }

@@ -33,6 +33,7 @@ const agents = { local: 'clouds/local/agent-main.ts', hosts: 'control-plane/kube
 
 export const recycleBin: Measurement = {
   name: 'recycle-bin',
+  runsSource: true,
   title: 'Memory with 5,000 volumes',
   runsOnce: true,
   async run({ folder }) {

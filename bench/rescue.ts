@@ -75,6 +75,7 @@ console.log(counts.configmaps, process.resourceUsage().maxRSS / 1000)`
 
 export const salvageMemory: Measurement = {
   name: 'salvage',
+  runsSource: true,
   title: 'Salvaging 1 GB of etcd data',
   runsOnce: true,
   async run({ folder }) {

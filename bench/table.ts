@@ -43,6 +43,11 @@ export function renderResults(results: BenchResults): string {
     '<!-- Written by `npm run bench`. -->',
     '',
     `On ${machine.cores} cores, ${machine.memoryGb} GB, Linux ${machine.kernel}. [Benchmarks](benchmarks.md) describes the methods.`,
+    'Most figures come from three masters that run as containers on this one host. Nothing was measured on AWS or on physical hosts.',
+    '',
+    '![Seconds that Holdfast and kubeadm take for five tasks. Shorter is better, and each row has its own scale.](results.svg)',
+    '',
+    "A script runs kubeadm's procedures, so its times do not include waking an operator. The failover to a spare excludes the wait that you configure.",
     ...(missed.length > 0 ? ['', '**Missed bounds:**', '', ...missed] : []),
   ]
   for (const { title, rounds, processor, figures, error } of results.sections) {

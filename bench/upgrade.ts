@@ -1,19 +1,17 @@
-import { readdir, rm } from 'node:fs/promises'
+import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { installOldRelease } from '../scripts/old-release.ts'
 import { resolveAssets } from '../src/assets/resolve.ts'
 import { kubernetes } from '../src/base/constants.ts'
 import { silent } from '../src/base/events.ts'
 import { resolveHome } from '../src/base/system/home.ts'
 import { type KubeadmCluster, withKubeadmCluster } from './kubeadm.ts'
 import type { KubeadmMachine } from './kubeadm-machines.ts'
-import { type Bench, besideKubeadm, type Measurement, ratio } from './measurement.ts'
+import { type Bench, besideKubeadm, type Measurement } from './measurement.ts'
 import { upArguments } from './time-up.ts'
 
 const [older, newer] = kubernetes.supportedVersions
 const buildMs = 3_600_000
 const upgradeMs = 900_000
-const released = '6c4e9d49'
 const staged = '/root/next'
 
 export const upgrade: Measurement = {
@@ -22,46 +20,21 @@ export const upgrade: Measurement = {
   async run(bench) {
     const ours: number[] = []
     const theirs: number[] = []
-    const former: number[] = []
     await bench.deleteCluster()
     for (const version of [older, newer])
       await bench.holdfast(['assets', 'fetch', '--kubernetes-version', version], { timeoutMs: buildMs })
-    const formerHoldfast = await installReleased(bench)
     for (let round = 1; round <= bench.rounds; round += 1) {
-      ours.push(await upgradeOurs(bench, bench.holdfast, ['--delete-data']))
-      former.push(await upgradeOurs(bench, formerHoldfast, []))
+      ours.push(await upgradeOurs(bench))
       theirs.push(await withKubeadmCluster(bench, upgradeTheirs, older))
       bench.say(
-        `round ${round}: Holdfast ${ours.at(-1)?.toFixed(1)} s, ${released} ${former.at(-1)?.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`,
+        `round ${round}: Holdfast ${ours.at(-1)?.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`,
       )
     }
-    return [
-      ...besideKubeadm(`from ${older} to ${newer}`, ours, theirs),
-      {
-        name: `commit ${released}, which does not compare applications`,
-        unit: 's',
-        values: former,
-        judged: 'median',
-      },
-      ratio(`ratio of the medians, today to ${released}`, ours, former, 1.2),
-    ]
+    return besideKubeadm(`from ${older} to ${newer}`, ours, theirs)
   },
 }
 
-/** @returns its command, with a home of its own */
-async function installReleased(bench: Bench): Promise<Bench['holdfast']> {
-  const folder = join(bench.folder, released)
-  await rm(folder, { recursive: true, force: true })
-  const { cache } = await installOldRelease(released, folder, resolveHome().cache, [older, newer])
-  const env = [`HOLDFAST_HOME=${join(bench.folder, `home-${released}`)}`, `HOLDFAST_CACHE=${cache}`]
-  return (words, limits) => bench.program(['env', ...env, join(folder, 'holdfast'), ...words], limits)
-}
-
-async function upgradeOurs(
-  { cluster, say }: Bench,
-  holdfast: Bench['holdfast'],
-  deleteFlags: readonly string[],
-): Promise<number> {
+async function upgradeOurs({ cluster, say, holdfast, deleteCluster }: Bench): Promise<number> {
   try {
     await holdfast([...upArguments(cluster), '--kubernetes-version', older])
     const words = ['upgrade', 'cluster', cluster, '--kubernetes-version', newer, '--yes']
@@ -69,7 +42,7 @@ async function upgradeOurs(
     say(stderr)
     return seconds
   } finally {
-    await holdfast(['delete', 'cluster', cluster, '--yes', ...deleteFlags], { mayFail: true })
+    await deleteCluster()
   }
 }
 

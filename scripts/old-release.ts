@@ -43,10 +43,10 @@ export async function exportOf(folder: string, name: string, file = '*') {
  * @param sharedCache today's cache. Only today's assets are added to it; the release's own cache is in its folder `tests`.
  */
 export async function installOldRelease(
-  commit: OldCommit,
+  commit: string,
   folder: string,
   sharedCache: string,
-  versions: readonly string[] = [oldReleases[commit]],
+  versions: readonly string[] = [oldReleases[commit as OldCommit]],
 ): Promise<OldRelease> {
   const cache = join(sharedCache, 'tests', `release-${commit}`)
   const node = join(folder, 'node_modules', '.bin', 'node')

@@ -81,8 +81,8 @@ describe('the published figures', () => {
   const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8')
   const results = JSON.parse(read('bench/results.json')) as BenchResults
 
-  it.each(['md', 'svg'])('docs/measurements.%s has a value for every figure', (ending) => {
-    expect(read(`docs/measurements.${ending}`)).not.toContain('NaN')
+  it('the chart has a value for every figure', () => {
+    expect(read('docs/contributing/results.svg')).not.toContain('NaN')
   })
 
   it.each([
