@@ -82,6 +82,7 @@ export function compareRounds(
   const merged = figures.map((figure) => ({
     ...figure,
     values: ours.flatMap((round) => named(round, figure.name)?.values ?? Number.NaN),
+    reasons: figure.reasons && ours.flatMap((round) => named(round, figure.name)?.reasons ?? []),
   }))
   // Counts may be zero, and ratios are derived from the other figures.
   const costs = figures.filter(({ unit }) => unit !== '' && unit !== 'times')

@@ -21,6 +21,7 @@ export const changes: Measurement = {
         name: 'requests that would fail after one retry',
         unit: '',
         values: failures,
+        reasons: runs.flatMap(({ reasons }) => reasons),
         judged: 'worst',
         atMost: 0,
       },
@@ -53,6 +54,7 @@ export const components: Measurement = {
         name: 'restarting all apiservers: failed requests',
         unit: '',
         values: failed,
+        reasons: restarts.flatMap(({ reasons }) => reasons),
         judged: 'worst',
         atMost: 0,
       },
@@ -62,17 +64,18 @@ export const components: Measurement = {
 
 /** Runs one command per round while an independent client writes. Times are in seconds. */
 async function whileWriting(bench: Bench, rounds: number, command: (round: number) => string[]) {
-  const runs: { seconds: number; gap: number; records: WriteRecord[] }[] = []
+  const runs: { seconds: number; gap: number; records: WriteRecord[]; reasons: string[] }[] = []
   for (let round = 0; round < rounds; round += 1) {
     const load = await startLoadGenerator({
       kubeconfig: { path: join(bench.folder, 'kubeconfig') },
       context: `holdfast-${bench.cluster}`,
     })
-    const { seconds } = await bench.holdfast(command(round))
+    const { seconds, stderr } = await bench.holdfast(command(round))
     const gap = load.snapshot().longestGapMs / 1000
     const { records, startedMs } = await load.stop()
-    for (const record of records) if (!acknowledged(record)) bench.say(describeFailure(record, startedMs))
-    runs.push({ seconds, gap, records })
+    const reasons = records.flatMap((one) => (acknowledged(one) ? [] : describeFailure(one, startedMs)))
+    if (reasons.length > 0) bench.say([stderr, ...reasons].join('\n'))
+    runs.push({ seconds, gap, records, reasons })
   }
   return runs
 }

@@ -31,13 +31,16 @@ async function killsInTurn(bench: Bench, loseVolumes: boolean): Promise<Figure[]
         `round ${round}: ${which}: gap ${(report.verdict.longestGapMs / 1000).toFixed(2)} s, ${report.verdict.failed} failed, ` +
           `${report.verdict.lost.length} lost, full recovery ${report.fullStrengthMs ? (report.fullStrengthMs / 1000).toFixed(1) : 'not reached'} s`,
       )
-      for (const { afterFaultMs, reason } of which === 'follower' ? report.verdict.failures : [])
-        bench.say(`  failed ${(afterFaultMs / 1000).toFixed(2)} s after the fault: ${reason}`)
+      for (const failure of which === 'follower' ? report.verdict.failures : [])
+        bench.say(describeFailure(failure))
       for (const one of report.missing ?? []) bench.say(`  still missing: ${one}`)
     }
   }
   return figuresOf(reports, loseVolumes, median(bench.upSeconds))
 }
+
+const describeFailure = ({ afterFaultMs, reason }: DrillReport['verdict']['failures'][number]): string =>
+  `a request failed ${(afterFaultMs / 1000).toFixed(2)} s after the fault: ${reason}`
 
 export function figuresOf(
   { follower, leader }: Record<'follower' | 'leader', DrillReport[]>,
@@ -49,9 +52,6 @@ export function figuresOf(
     reports.map((r) => r.verdict.longestGapMs / 1000)
   // A cluster that never came back counts as endless, so that no median hides it.
   const strength = all.map((r) => (r.fullStrengthMs ?? Number.POSITIVE_INFINITY) / 1000)
-  const within = follower.map(
-    ({ verdict: v }) => (100 * v.failedWithinWindow) / Math.max(1, v.sentSinceFault),
-  )
   return [
     {
       name: 'acknowledged writes lost',
@@ -76,7 +76,14 @@ export function figuresOf(
     },
     { name: 'leader: the same, worst', unit: 's', values: gaps(leader), judged: 'worst', atMost: 3 },
     { name: 'follower: longest gap between writes', unit: 's', values: gaps(follower), judged: 'worst' },
-    { name: 'follower: failed within 2 s', unit: '%', values: within, judged: 'worst', atMost: 1 },
+    {
+      name: 'follower: failed within 2 s',
+      unit: '',
+      values: follower.map((r) => r.verdict.failedWithinWindow),
+      reasons: follower.flatMap(({ verdict }) => verdict.failures.map(describeFailure)),
+      judged: 'worst',
+      atMost: 3,
+    },
     {
       name: 'follower: failed later',
       unit: '',

@@ -3,6 +3,7 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { Worker } from 'node:worker_threads'
 import { isErrno, messageOf } from '../src/base/errors.ts'
 import { measureAgainst, openRival } from './against.ts'
 import { agent } from './agent.ts'
@@ -85,7 +86,7 @@ const measurements: readonly Measurement[] = [
 
 const usage = `Measures Holdfast and asserts the bounds: exit code 1 when one does not hold.
 
-  npm run bench -- [--only NAME[,NAME…]] [--against COMMIT] [--rounds N] [--idle SECONDS] [--folder DIR] [--out DIR] [--keep]
+  npm run bench -- [--only NAME[,NAME…]] [--against COMMIT] [--busy] [--rounds N] [--idle SECONDS] [--folder DIR] [--out DIR] [--keep]
 
 ${measurements.map(({ name, title }) => `  ${name.padEnd(20)}${title}`).join('\n')}
 `
@@ -98,6 +99,7 @@ const { values: flags } = parseArgs({
     idle: { type: 'string', default: '120' },
     folder: { type: 'string', default: join(tmpdir(), 'holdfast-bench') },
     out: { type: 'string' },
+    busy: { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
   },
@@ -127,6 +129,7 @@ async function main(): Promise<number> {
   const results: BenchResults = { machine: thisMachine(), sections: flags.only ? await earlier(file) : [] }
   // Checked before the results are written, because they would count as a change.
   const commit = describeCommit()
+  if (flags.busy) new Worker('for (;;);', { eval: true }).unref()
   try {
     for (const measurement of measurements.filter(({ name }) => wanted.includes(name))) {
       bench.say(`== ${measurement.title}`)
@@ -136,7 +139,7 @@ async function main(): Promise<number> {
         title,
         at: new Date().toISOString(),
         commit,
-        processor: thisProcessor(),
+        processor: `${thisProcessor()}${flags.busy ? ', with one core kept busy' : ''}`,
         rounds: runsOnce && (!rival || runsSource) ? 1 : rounds,
       }
       const section = await (rival ? measureAgainst(measurement, bench, rival) : measurement.run(bench)).then(

@@ -10,6 +10,8 @@ export interface Figure {
   judged: 'median' | 'worst'
   /** Without one it is shown for comparison only. */
   atMost?: number
+  /** For a count of failed requests: when and why each one failed. */
+  reasons?: string[] | undefined
 }
 
 export interface Measurement {
