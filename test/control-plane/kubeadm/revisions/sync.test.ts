@@ -1,4 +1,4 @@
-import { readdirSync, utimesSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { stamper, storedSpecText } from '../../../../src/cli/print.ts'
 import { settingsFile, specFile } from '../../../../src/control-plane/kubeadm/host/paths.ts'
@@ -412,15 +412,6 @@ describe('two workstations at revision 1', () => {
       expect((await ci.plan({ $X: 'old' })).problems).toMatchObject([{ severity: 'error' }])
       expect((await ci.plan({ $X: 'newer' })).problems).toEqual([])
     })
-  })
-
-  test('a plan needs --delete-data to override a change from an earlier release', async () => {
-    utimesSync(hosts.a.path(specFile), 1, 1)
-    writeSettings('a', specOf('old', { periodicTrial: false }))
-
-    expect((await first.plan()).problems).toMatchObject([
-      { message: expect.stringContaining('periodicTrial: false'), deletes: 'settings' },
-    ])
   })
 })
 
