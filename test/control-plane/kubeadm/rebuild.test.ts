@@ -1,6 +1,11 @@
+import { Readable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { rebuildOnHosts } from '../../../src/control-plane/kubeadm/etcd/rebuild.ts'
+import * as files from '../../../src/control-plane/kubeadm/host/read-files.ts'
+import * as members from '../../../src/control-plane/kubeadm/steps/members.ts'
+import * as steps from '../../../src/control-plane/kubeadm/steps/step-context.ts'
+import * as lostNodes from '../../../src/kube/drain/lost-nodes.ts'
 
 /** Recovers from the data on master a. Master b, or a quorum elsewhere, returns while that data is copied. */
 async function recover(returning?: 'quorum' | 'host') {
@@ -12,7 +17,7 @@ async function recover(returning?: 'quorum' | 'host') {
   const host = {
     name: 'a',
     async run(_, { readOutput } = {}) {
-      await readOutput?.([gzipSync('snapshot')])
+      await readOutput?.(Readable.from([gzipSync('snapshot')]))
       return { stdout: '8' }
     },
     upload: async () => {},
@@ -59,4 +64,34 @@ test('masters and workers record the new generation before any data is replaced'
 
   expect(error).toMatchObject({ message: 'the old data was replaced' })
   expect(written.map((text) => JSON.parse(text).generations)).toEqual([{ main: 2 }, { main: 2 }])
+})
+
+test.each([
+  [['a', 'b'], 0],
+  [['a'], 1],
+  [[], 1],
+])('with the controller-manager held on %j, pods leave lost hosts %i times', async (held, times) => {
+  onTestFinished(() => void vi.restoreAllMocks())
+  const leave = vi.spyOn(lostNodes, 'leaveLostNodes').mockResolvedValue([])
+  vi.spyOn(steps, 'untilReady').mockResolvedValue()
+  vi.spyOn(members, 'compareData').mockResolvedValue()
+  vi.spyOn(files, 'readFiles').mockImplementation(
+    async ({ name }, paths) => new Map(held.includes(name) ? paths.map((path) => [path, '']) : []),
+  )
+  const context = {
+    api: async () => ({}),
+    etcd: async () => ({ clients: {}, masters: [], members: [] }),
+    agents: { run: async () => {} },
+  }
+  const [external, warnings] = [{ masters: [{ name: 'a' }, { name: 'b' }] }, []]
+  const report = ({ type, message }) => type === 'warning' && warnings.push(message)
+
+  await rebuildOnHosts(
+    { context, report, survivors: [], lost: ['c'], external },
+    { decision: { do: 'resume' } },
+    { refuseLostLock: async () => {} },
+  )
+
+  expect(leave).toHaveBeenCalledTimes(times)
+  expect(warnings).toEqual(times ? [] : [expect.stringContaining('controller-manager is stopped')])
 })

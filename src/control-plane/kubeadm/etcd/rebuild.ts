@@ -21,7 +21,7 @@ import { reservedFormat } from '../../../state/store/marks.ts'
 import { type DataCopy, type LostEtcd, type RebuildContext, recoveryOutdated } from '../../control-plane.ts'
 import type { MemberFiles } from '../agent/backups/copies.ts'
 import { recoveryKey, recoveryRecordFormat } from '../host/healing-records.ts'
-import { manifestsFolder, recoverySnapshot, reservedFile } from '../host/paths.ts'
+import { manifestsFolder, recoverySnapshot, reservedFile, stoppedManifests } from '../host/paths.ts'
 import { readFiles } from '../host/read-files.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { withTaints } from '../plan/taints.ts'
@@ -305,10 +305,20 @@ const startControlPlanes = (rebuilding: Rebuilding, members: readonly Survivor[]
     await Promise.all(all.map((host) => context.agents.run(host, 'end-recovery')))
   })
 
+/** Whether the controller-manager is stopped on all these masters, as after an inexact salvage. */
+export async function holdsControllers(masters: readonly SshHost[]): Promise<boolean> {
+  const held = `${stoppedManifests}/kube-controller-manager.yaml`
+  const all = await Promise.all(masters.map((host) => readFiles(host, [held])))
+  return all.every((files) => files.has(held))
+}
+
 /** A failure only warns, because the comparison of the applications shows whether it matters. */
-const leaveLostHosts = ({ context, report, lost }: Rebuilding): Promise<void> =>
+const leaveLostHosts = ({ context, report, lost, survivors, external }: Rebuilding): Promise<void> =>
   asStep(report, 'leave', `Replace stateless pods on ${lost.join(', ')}`, async () => {
     try {
+      // Nothing would replace them, and a salvaged pod may be all that is left of its Deployment.
+      if (await holdsControllers(external?.masters ?? survivors.map(({ host }) => host)))
+        return warn(report, `Pods stay on ${lost.join(', ')}, because the controller-manager is stopped.`)
       const replaced = await leaveLostNodes(await context.api(), lost)
       if (replaced.length > 0) report({ type: 'note', message: `Replaced ${replaced.join(', ')}` })
     } catch (error) {

@@ -20,14 +20,14 @@ import { certificatesIn } from '../../../state/pki/certificates.ts'
 import { reservedFormat } from '../../../state/store/marks.ts'
 import { copyOfBackup, type DataCopy, type DataSurvey, type SurveyRequest } from '../../control-plane.ts'
 import { kubesprayFiles, readExternalEtcd } from '../host/external-etcd.ts'
-import { manifestPlaces, reservedFile, spareManifests, stateFolder, stoppedManifests } from '../host/paths.ts'
+import { manifestPlaces, reservedFile, spareManifests, stateFolder } from '../host/paths.ts'
 import { parsePrinted, printing, readFiles } from '../host/read-files.ts'
 import { nodesAuthority } from '../manifests/needed-files.ts'
 import { provideMemberTools } from '../steps/etcd-tools.ts'
 import { provideEtcdutl } from '../steps/start-agents.ts'
 import type { StepContext } from '../steps/step-context.ts'
 import { readerOn } from './configuration.ts'
-import { type FolderCopy, rebuildOnHosts, type Survivor } from './rebuild.ts'
+import { type FolderCopy, holdsControllers, rebuildOnHosts, type Survivor } from './rebuild.ts'
 import { planRejoin } from './rejoin.ts'
 import { fetchSalvage, readEncryption } from './salvage.ts'
 import { externalVoters, loginNeeded, surveyExternal } from './survey-external.ts'
@@ -272,11 +272,7 @@ export async function surveyHosts(
         }
       }),
     stop: () => Promise.all(survivors.map(({ host }) => context.agents.run(host, 'stop-control-plane'))),
-    async holdsControllers() {
-      const held = `${stoppedManifests}/kube-controller-manager.yaml`
-      const all = await Promise.all(controlPlanes.map((host) => readFiles(host, [held])))
-      return all.every((files) => files.has(held))
-    },
+    holdsControllers: () => holdsControllers(controlPlanes),
     planMove: survivors.some(({ hasMoved }) => hasMoved) ? planMove : rejoin && (async () => rejoin),
     resume: async () => {},
   }
