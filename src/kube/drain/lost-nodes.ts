@@ -1,3 +1,4 @@
+import { messageOf } from '../../base/errors.ts'
 import { untilClear } from '../../base/until.ts'
 import type { KubeApi } from '../api/api.ts'
 import { collect } from '../api/collect.ts'
@@ -24,11 +25,14 @@ interface StatelessPod extends LeavingPod {
   isNeverEvicted: boolean
 }
 
-/** The pod, if it belongs to a ReplicaSet and has no volume that could get two writers. Pure. */
+/** Any other type may keep data, and get two writers. A `hostPath` counts only if the pod writes to it. */
+const statelessVolumes = ['configMap', 'downwardAPI', 'emptyDir', 'hostPath', 'image', 'projected', 'secret']
+
+/** The pod, if it belongs to a ReplicaSet and keeps no data. Pure. */
 function statelessIn(pod: Pod): StatelessPod[] {
   const [replica, controller] = [replicaOf(pod, new Map()), controllerOf(pod)]
-  const hasClaims = replica.claims.length > 0 || pod.spec?.volumes?.some(({ ephemeral }) => ephemeral)
-  if (controller?.kind !== 'ReplicaSet' || hasClaims) return []
+  const hasStorage = pod.spec?.volumes?.some((volume) => !statelessVolumes.some((type) => type in volume))
+  if (controller?.kind !== 'ReplicaSet' || hasStorage || replica.rules.hasHostPath) return []
   const isNeverEvicted = tolerationSeconds(replica) === Infinity
   return [{ ...toLeavingPod(pod), owner: controller.uid, node: replica.node, isNeverEvicted }]
 }
@@ -48,7 +52,7 @@ const readPlaced = (api: Api): Promise<(string | undefined)[]> =>
 /**
  * Replaces the stateless pods on these nodes that cannot wait for Kubernetes. Safe to rerun.
  * @returns their names
- * @throws Error if a replacement does not appear
+ * @throws Error if a pod cannot be deleted or its replacement does not appear, after handling the others
  */
 export async function leaveLostNodes(api: Api, names: readonly string[]): Promise<string[]> {
   const nodes = (await Promise.all(names.map((name) => api.tryGet<Node>(nodePath(name))))).flatMap(
@@ -68,8 +72,12 @@ export async function leaveLostNodes(api: Api, names: readonly string[]): Promis
     const before = await readPlaced(api)
     // A lost node looks ready at first, and no taint keeps all replacements away. A full node does.
     await setRoom(() => '0')
+    const refusals: string[] = []
     // A budget cannot protect a pod that no longer runs, so this is not an eviction.
-    for (const pod of stuck) await api.delete(pathOf(pod), { preconditions: { uid: pod.uid } })
+    for (const pod of stuck)
+      await api
+        .delete(pathOf(pod), { preconditions: { uid: pod.uid } })
+        .catch((error: unknown) => refusals.push(`${nameOf(pod)} was not deleted: ${messageOf(error)}`))
     const missing = await untilClear(async () => {
       const now = await readPlaced(api)
       const count = (placed: typeof now, owner: string | undefined): number =>
@@ -77,6 +85,7 @@ export async function leaveLostNodes(api: Api, names: readonly string[]): Promis
       const first = stuck.find(({ owner }) => count(now, owner) < count(before, owner))
       return first && nameOf(first)
     }, replacedWithin)
+    if (refusals[0]) throw new Error(refusals[0])
     if (missing) throw new Error(`${missing} was deleted, but has no replacement yet`)
     return stuck.map(nameOf)
   } finally {

@@ -46,6 +46,11 @@ function clusterWith(pods, { replaces = true, room = '110' } = {}) {
   return { api, rooms, active }
 }
 
+const mounting = (source, readOnly = false) => ({
+  volumes: [{ name: 'data', ...source }],
+  containers: [{ volumeMounts: [{ name: 'data', readOnly }] }],
+})
+
 const untouched = { a: '110', b: '110', c: '110' }
 
 test('replicas that tolerate every taint move to a live node, and the lost nodes keep their room', async () => {
@@ -80,12 +85,41 @@ test.each([
   ['of a DaemonSet', { kind: 'DaemonSet' }],
   ['with a PVC', { volumes: [{ persistentVolumeClaim: { claimName: 'data' } }] }],
   ['with an ephemeral volume', { volumes: [{ ephemeral: {} }] }],
+  ['with an iSCSI disk', mounting({ iscsi: {} })],
+  ['with an NFS share', mounting({ nfs: {} })],
+  ['with an inline CSI volume', mounting({ csi: {} })],
+  ['that writes to its host', mounting({ hostPath: {} })],
 ])('a pod %s stays', async (_, spec) => {
   const { api, active } = clusterWith([podOf('one', 'b', spec)])
 
   expect(await leaveLostNodes(api, ['b'])).toEqual([])
 
   expect(active()).toEqual(['one@b'])
+})
+
+test.each([
+  ["reads from its host, as Calico's operator does", mounting({ hostPath: {} }, true)],
+  ['has scratch space', mounting({ emptyDir: {} })],
+  ['mounts a Secret', mounting({ secret: {} })],
+])('a pod that %s moves', async (_, spec) => {
+  const { api, active } = clusterWith([podOf('one', 'b', spec)])
+
+  await leaveLostNodes(api, ['b', 'c'])
+
+  expect(active()).toEqual(['one-new@a'])
+})
+
+test('a pod that cannot be deleted is named, and the others still move', async () => {
+  const { api, rooms, active } = clusterWith([podOf('web', 'b'), podOf('guarded', 'b'), podOf('typha', 'c')])
+  const refusing = (path) =>
+    path.endsWith('/guarded') ? Promise.reject(new Error('a webhook denies it')) : api.delete(path)
+
+  await expect(leaveLostNodes({ ...api, delete: refusing }, ['b', 'c'])).rejects.toThrow(
+    /net\/guarded.*a webhook denies it/,
+  )
+
+  expect(active()).toEqual(['guarded@b', 'web-new@a', 'typha-new@a'])
+  expect(rooms).toEqual(untouched)
 })
 
 test('a replacement that never appears is named, and the nodes get their room back', async ({
