@@ -221,6 +221,23 @@ test('replicas on an unreachable node are named, but a workload needs one that i
   ])
 })
 
+test.each([
+  ['is not waited for if no node has room for it', undefined, undefined],
+  ['must become ready once it has a node', 'c', 'regression'],
+])('the replacement of a replica on an unreachable node %s', async (_, node, code) => {
+  const { world, deploy, restore, lose, compare } = await shop()
+  restore(['a', 'c'])
+  lose('b')
+  const { metadata, ...old } = world.objects.get('/api/v1/pods/web-1')
+  deploy({ ready: ['a'], failing: [node] })
+  world.objects.set('/api/v1/pods/old', {
+    ...old,
+    metadata: { ...metadata, name: 'old', deletionTimestamp: backedUpAt },
+  })
+
+  expect((await compare())?.code).toBe(code)
+})
+
 test('a node that reports but is not ready excuses nothing', async () => {
   const { restore, lose, compare } = await shop()
   restore()

@@ -5,7 +5,7 @@ import { collect } from '../api/collect.ts'
 import { isReady, type Lease, type Node, type Pod } from '../api/objects.ts'
 import { nameOf } from '../kubeadm/nodes.ts'
 import { workloadKey } from '../scheduling/read.ts'
-import { ownerOf } from '../scheduling/replica.ts'
+import { cached, ownerOf } from '../scheduling/replica.ts'
 import { isActive, type ObservedWorkload, readWorkloads, statusOf } from './read.ts'
 
 /*
@@ -78,10 +78,13 @@ export function withConfirmedPods(api: KubeApi, { confirmed }: Kubelets): KubeAp
 export interface CountedWorkload extends ObservedWorkload {
   /** The nodes of its pods, once for each. */
   nodes: string[]
+  /** The same for the terminating pods that have been replaced. */
+  vacated: string[]
 }
 
 /** Like `readWorkloads`, but counts the pods too, because a controller's status may be stale or count stale pods. */
 export async function countWorkloads(api: Source): Promise<Map<string, CountedWorkload>> {
+  const vacated = new Map<string, string[]>()
   const [observed, pods] = await Promise.all([
     readWorkloads(api),
     collect(api, '/api/v1/pods', (pod: Pod): { key: string; node: string; status?: PodStatus }[] => {
@@ -89,7 +92,9 @@ export async function countWorkloads(api: Source): Promise<Map<string, CountedWo
       const place = { key: workloadKey(pod.metadata?.namespace ?? '', owner), node: pod.spec?.nodeName ?? '' }
       if (isActive(pod)) return [{ ...place, status: statusOf(pod) }]
       // A StatefulSet does not replace a pod that is still terminating.
-      return owner.kind === 'StatefulSet' ? [place] : []
+      if (owner.kind === 'StatefulSet') return [place]
+      if (pod.metadata?.deletionTimestamp) cached(vacated, place.key, () => []).push(place.node)
+      return []
     }),
   ])
   const podsOf = Map.groupBy(pods, ({ key }) => key)
@@ -97,10 +102,11 @@ export async function countWorkloads(api: Source): Promise<Map<string, CountedWo
     [...observed].map(([key, workload]): [string, CountedWorkload] => {
       const own = podsOf.get(key)
       // The name of an adopted ReplicaSet does not lead to its Deployment.
-      if (!own) return [key, { ...workload, nodes: [] }]
+      if (!own) return [key, { ...workload, nodes: [], vacated: [] }]
       const statuses = own.flatMap(({ status }) => status ?? [])
       const ready = Math.min(workload.ready, statuses.filter((status) => status.isReady).length)
-      return [key, { pods: statuses, ...workload, ready, nodes: own.map(({ node }) => node) }]
+      const nodes = own.map(({ node }) => node)
+      return [key, { pods: statuses, ...workload, ready, nodes, vacated: vacated.get(key) ?? [] }]
     }),
   )
 }

@@ -126,10 +126,12 @@ async function awaitWorkloads(context: GuardContext, baseline: Baseline, wait: W
     counted = await countWorkloads(api)
     const workloads: Baseline['workloads'] = {}
     for (const [key, before] of Object.entries(baseline.workloads)) {
+      const { nodes = [], vacated = [] } = counted.get(key) ?? {}
       // The pods of a node that was down in the backup are missing from the baseline already.
-      const lost = (counted.get(key)?.nodes ?? []).filter(
-        (node) => kubelets.unreachable.has(node) && baseline.nodes[node],
-      )
+      const isLost = (node: string) => kubelets.unreachable.has(node) && baseline.nodes[node]
+      // The remaining nodes may have no room for a replacement, or run a replica that repels it.
+      const unscheduled = nodes.filter((node) => !node).length
+      const lost = [...nodes.filter(isLost), ...vacated.filter(isLost).slice(0, unscheduled)]
       workloads[key] = withoutStranded(before, lost.length)
       if (!recovered.has(key)) stranded.set(key, lost)
     }
