@@ -96,7 +96,7 @@ export async function runCommand(command: LocalCommand): Promise<CommandResult> 
   })
   if (startError) throw failed(host, shown, undefined, startError.message, secrets, 'could not be started')
   if (timedOut) throw failed(host, shown, undefined, stderr, secrets, `timed out after ${timeoutMs} ms`)
-  // A full disk on this side also ends the command, because its output is closed.
+  // A full disk on this side also ends the command, so this comes before the exit code.
   if (readError !== undefined)
     throw failed(
       host,

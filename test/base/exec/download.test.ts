@@ -3,10 +3,12 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
-import { expect, test, vi } from 'vitest'
+import { setImmediate } from 'node:timers/promises'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { localHost } from '../../../src/base/exec/local.ts'
 import { download } from '../../../src/base/exec/remote-files.ts'
 import { readAfterStart } from '../../../src/base/exec/ssh-command.ts'
+import { within } from '../../../src/base/time-limit.ts'
 import { scratch } from '../../assets/scratch.ts'
 
 async function fileOf(bytes: number) {
@@ -50,6 +52,39 @@ test('a full disk on the workstation is named', async () => {
   const { there } = await fileOf(2 ** 23)
 
   await expect(download(localHost(), there, '/dev/full')).rejects.toThrow('no space left')
+})
+
+/** Sends 100 MiB in four parts, and is killed after its timeout, like a real command. */
+function slowHost(pauseMs: number) {
+  const part = Buffer.alloc(25 * 2 ** 20)
+  async function* parts() {
+    for (let count = 0; count < 4; count++) yield new Promise((send) => setTimeout(send, pauseMs, part))
+  }
+  return {
+    async run(_, { readOutput, timeoutMs } = {}) {
+      if (readOutput) await within(timeoutMs, readOutput(parts()), () => new Error('timed out'))
+      return { stdout: String(4 * part.length) }
+    },
+  }
+}
+
+test.each([
+  ['finishes over a slow link', 4, 'done'],
+  ['ends once nothing arrives', 60, 'no data'],
+])('a download %s', async (_, pauseMinutes, outcome) => {
+  const { here } = await fileOf(0)
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+  onTestFinished(() => void vi.useRealTimers())
+  let ended: string | undefined
+  download(slowHost(pauseMinutes * 60_000), 'there', here, { compresses: false }).then(
+    () => (ended = 'done'),
+    ({ message }) => (ended = message),
+  )
+
+  // Time stands still while a part is written, when only the command's timeout is set.
+  while (!ended) await (vi.getTimerCount() > 1 ? vi.advanceTimersToNextTimerAsync() : setImmediate())
+
+  expect(ended).toContain(outcome)
 })
 
 test("a login script's output is no part of the bytes, however they are split", async () => {

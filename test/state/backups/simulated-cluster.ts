@@ -1,3 +1,4 @@
+import { Readable } from 'node:stream'
 import { setImmediate } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import { expect, vi } from 'vitest'
@@ -226,7 +227,7 @@ function hostOf(cluster: SimulatedCluster, machine: Booted) {
     if (words[0] === 'stat') return '4096'
     if (words[0] === 'gzip') {
       const { raw } = [volume.current, ...volume.aside][Number.parseInt(words[3], 10)].objects
-      return readOutput([gzipSync(snapshotWith(raw))])
+      return readOutput(Readable.from([gzipSync(snapshotWith(raw))]))
     }
     const [name, version] = words.slice(-2)
     if (name !== 'hello' && name !== 'copies') change(cluster)
