@@ -126,6 +126,22 @@ test.each([
   expect(JSON.stringify(problems)).not.toContain('hunter2')
 })
 
+test("a file from PowerShell's `>` has the same text as its Unix form", async () => {
+  const fromFile = join(await scratch(), 'file')
+  const { apply, cloud } = await cluster({
+    files: [{ path: '/etc/x', content: { fromFile }, roles: ['node'] }],
+  })
+  async function userDataFor(bytes: Buffer) {
+    writeFileSync(fromFile, bytes)
+    await apply()
+    return cloud.inventory.groups.find(({ name }) => name === 'nodes').userData
+  }
+  const userData = await userDataFor(Buffer.from('one\ntwo\n'))
+
+  expect(await userDataFor(Buffer.from('\ufeffone\r\ntwo\r\n', 'utf16le'))).toEqual(userData)
+  expect(await userDataFor(Buffer.from('one\r\ntwo\r\n'))).not.toEqual(userData)
+})
+
 test('neither another checkout nor the return to a former text changes user data', async () => {
   const files = [{ path: '/etc/x', content: { fromFile: 'x' }, roles: ['node'] }]
   const [mine, theirs] = [await scratch(), await scratch()]

@@ -1,7 +1,8 @@
+import { isUtf8 } from 'node:buffer'
 import { readFile, stat } from 'node:fs/promises'
 import { blocker, ignoreErrno, messageOf, type Problem } from '../../base/errors.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
-import { decodeText, inputLimits } from '../../spec/input.ts'
+import { decodeInput, decodeText, inputLimits } from '../../spec/input.ts'
 import { receiverUrlError, receiverUrlRemedy } from '../../spec/notifications.ts'
 import { type FoundReference, referenceKey, referencesIn } from '../../spec/settings/references.ts'
 import type { Reference } from '../../spec/settings/types.ts'
@@ -87,7 +88,9 @@ async function textAt(reference: Reference): Promise<string | undefined> {
   if (!found) return undefined
   if (!found.isFile()) throw new Error('it is not a file')
   if (found.size > inputLimits.bytes) throw new Error('it is too large')
-  return decodeText(await readFile(path), 'it')
+  const bytes = await readFile(path)
+  // UTF-8 keeps its line endings. Those of UTF-16 come from PowerShell, and would break a script on the machines.
+  return isUtf8(bytes) ? decodeText(bytes, 'it') : decodeInput(bytes, 'it').text
 }
 
 function problemIn(
