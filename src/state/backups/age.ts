@@ -10,7 +10,6 @@ import {
 } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { buffer } from 'node:stream/consumers'
-import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js'
 import { bech32 } from '@scure/base'
 import type { Decrypter, Encrypter } from 'age-encryption'
 import { partsOf } from '../../base/exec/local.ts'
@@ -57,7 +56,8 @@ export const writeKeyFile = async (privatePem: string): Promise<string> =>
 
 /** The private key in an age identity file or in PEM; undefined if there is none. */
 export async function parseKeyFile(bytes: Uint8Array): Promise<string | undefined> {
-  const text = legacyHookDecode(bytes)
+  // A key is ASCII, so this also reads UTF-16, and files that mix it with UTF-8.
+  const text = Buffer.from(bytes).toString('latin1').replaceAll('\0', '')
   const [identity] = /AGE-SECRET-KEY-1[0-9A-Z]+/i.exec(text) ?? []
   try {
     if (identity) return privateKeyFrom(bech32.decodeToBytes(identity).bytes)

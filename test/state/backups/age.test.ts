@@ -91,6 +91,9 @@ test('a key is read as people save it', async () => {
       text.replaceAll('\n', '\r\n'),
       `\uFEFF${text.trim()}`,
       Buffer.from(`\uFEFF${text}`, 'utf16le'),
+      // PowerShell's `>>` appends UTF-16 to any file, and other shells append UTF-8.
+      Buffer.concat([Buffer.from('# my keys\n'), Buffer.from(text, 'utf16le')]),
+      Buffer.concat([Buffer.from('\uFEFF# my keys\r\n', 'utf16le'), Buffer.from(text)]),
     ])
       expect(await parseKeyFile(Buffer.from(saved))).toBe(pem)
   expect(await parseKeyFile(execFileSync('age-keygen', { stdio: 'pipe' }))).toBeDefined()
