@@ -53,6 +53,14 @@ export class Message {
   }
 }
 
+/** `reader.bytes()` drops the upper bits of a damaged length. */
+function readBytes(reader: BinaryReader, bytes: Buffer): Buffer {
+  const length = Number(reader.uint64())
+  reader.pos += length
+  if (reader.pos > reader.len) throw new RangeError('it is truncated')
+  return bytes.subarray(reader.pos - length, reader.pos)
+}
+
 /** Undefined if it is not such a message. @param lastField ends it, if other bytes follow */
 export function parseMessage(bytes: Buffer, lastField?: number): Message | undefined {
   const [reader, fields] = [new BinaryReader(bytes), [] as Field[]]
@@ -60,7 +68,7 @@ export function parseMessage(bytes: Buffer, lastField?: number): Message | undef
     while (reader.pos < reader.len) {
       const [number, type] = reader.tag()
       if (type === WireType.Varint) fields.push([number, BigInt(reader.uint64())])
-      else if (type === WireType.LengthDelimited) fields.push([number, reader.bytes() as Buffer])
+      else if (type === WireType.LengthDelimited) fields.push([number, readBytes(reader, bytes)])
       else return undefined
       if (number === lastField) break
     }
@@ -71,7 +79,12 @@ export function parseMessage(bytes: Buffer, lastField?: number): Message | undef
 }
 
 export const numberField = (field: number, value: bigint | number): Buffer =>
-  Buffer.from(new BinaryWriter().tag(field, WireType.Varint).uint64(value).finish())
+  Buffer.from(
+    new BinaryWriter()
+      .tag(field, WireType.Varint)
+      .uint64(BigInt.asUintN(64, BigInt(value)))
+      .finish(),
+  )
 
 export const bytesField = (field: number, value: Buffer): Buffer =>
   Buffer.from(new BinaryWriter().tag(field, WireType.LengthDelimited).bytes(value).finish())
