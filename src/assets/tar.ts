@@ -40,8 +40,8 @@ export async function fileEntry(path: string, source: string, mode = 0o644): Pro
 }
 
 /**
- * Writes a reproducible POSIX ustar archive: timestamps, owners and file system order do not affect it. File
- * names are limited to 100 bytes of ASCII, and files to 8 GiB.
+ * Writes a reproducible POSIX ustar archive: timestamps, owners and file system order do not affect it. Paths
+ * are limited to 100 bytes of ASCII, and files to 8 GiB.
  */
 export async function* writeTar(entries: readonly TarEntry[]): AsyncGenerator<Uint8Array> {
   for (const entry of entries) {
@@ -110,7 +110,8 @@ function header(entry: TarEntry): Uint8Array {
     gid: 0,
     mtime: new Date(0),
   }).encode(block)
-  if (isTooLong) throw new Error(`${entry.path} does not fit into a tar header`)
+  // The library would move the start of a longer path into a field that `unpack` on hosts does not read.
+  if (isTooLong || entry.path.length > 100) throw new Error(`${entry.path} does not fit into a tar header`)
   return block
 }
 

@@ -34,3 +34,9 @@ test('a truncated archive fails', async () => {
 
   await expect(unpack(localHost(), archive, root)).rejects.toMatchObject({ exitStatus: 1 })
 })
+
+test('a path that `unpack` would read only the end of is refused', async () => {
+  const entry = textEntry(`${'a'.repeat(50)}/${'b'.repeat(50)}`, '')
+
+  await expect(writeTarball([entry], (await packed()).archive)).rejects.toThrow('does not fit')
+})
