@@ -245,7 +245,8 @@ export const clusterSchema = z
               .optional(),
           })
           .meta({
-            description: 'Existing hosts always have kube-proxy and CoreDNS. `adopt` disables the others.',
+            description:
+              'Existing hosts always have kube-proxy and CoreDNS. `host adopt` disables the others.',
           })
           .optional(),
         charts: chartsSchema.optional(),

@@ -100,7 +100,7 @@ const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
   'Failed machines are replaced automatically': heals,
   'Corrupt etcd members are repaired automatically': heals,
   '`scale`': accepts((declaration) => withMasters(declaration, 3)),
-  '`convert`, `host`': accepts((declaration) => withHostRoles(declaration, { masters: ['a'] })),
+  '`host`': accepts((declaration) => withHostRoles(declaration, { masters: ['a'] })),
   'Configurable API load balancer': accepts((declaration) => withBalancer(declaration, { kind: 'per-node' })),
   '`drill kill-master --lose-volumes`': heals,
   'Separate etcd cluster for events': hasEvents,
