@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { type FileHandle, open, rm } from 'node:fs/promises'
-import type { Transform } from 'node:stream'
 import { constants, createZstdCompress, createZstdDecompress } from 'node:zlib'
+import { through } from '../../base/through.ts'
 import { decrypt, encrypt } from './age.ts'
 import type { Backup } from './backup.ts'
 
@@ -55,29 +55,6 @@ export async function unpackSnapshot(
     // Node's decoder accepts a truncated frame.
     if (bytes !== sizeBytes) throw new Error(`the snapshot does not have its recorded ${sizeBytes} bytes`)
   })
-}
-
-/**
- * Unlike `pipeline`, this finishes with each part before it reads the next, so the source may reuse its buffer.
- * @param observe runs while another thread transforms the part
- */
-async function* through(transform: Transform, parts: Parts, observe?: (part: Buffer) => unknown): Parts {
-  let resume = (): void => {}
-  // A stream that is destroyed in the middle of a write may never call back.
-  transform.once('close', () => resume())
-  async function feed(): Promise<void> {
-    for await (const part of parts) {
-      await new Promise<void>((resolve) => {
-        resume = resolve
-        transform.write(part, () => resolve())
-        observe?.(part)
-      })
-      if (transform.destroyed) return
-    }
-    transform.end()
-  }
-  feed().catch((error: Error) => transform.destroy(error))
-  yield* transform
 }
 
 async function withNewFile(path: string, action: (file: FileHandle) => Promise<void>): Promise<void> {

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import { subscribe } from 'node:diagnostics_channel'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -63,4 +64,25 @@ test('the source stops listening if a master never asks', async () => {
   await shareSnapshot(shared, pki, 2, Promise.resolve(at('source')), 50)
 
   await expect(fetchSnapshot(shared, pki, at('b'), 0)).rejects.toThrow('ECONNREFUSED')
+})
+
+test('a master that fails during the transfer does not hold the other one up', async () => {
+  const sharing = shareSnapshot(shared, pki, 2, Promise.resolve(at('source')))
+  const failing = fetchSnapshot(shared, pki, '/dev/full').catch(String)
+
+  await Promise.all([fetchSnapshot(shared, pki, at('c')), sharing])
+
+  expect(await failing).toContain('ENOSPC')
+  expect(readFileSync(at('c')).equals(content)).toBe(true)
+})
+
+test('a master that is late still gets a snapshot that is later', async () => {
+  const { promise, resolve } = Promise.withResolvers<string>()
+  const sharing = shareSnapshot(shared, pki, 1, promise, 0)
+  await sleep(50)
+
+  subscribe('http.server.request.start', () => resolve(at('source')))
+  await Promise.all([sharing, fetchSnapshot(shared, pki, at('b'))])
+
+  expect(readFileSync(at('b')).equals(content)).toBe(true)
 })

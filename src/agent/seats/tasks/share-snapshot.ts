@@ -1,11 +1,15 @@
 import { once } from 'node:events'
-import { createReadStream, createWriteStream } from 'node:fs'
+import { createWriteStream } from 'node:fs'
+import type { ServerResponse } from 'node:http'
 import { createServer } from 'node:https'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { constants, createZstdCompress, createZstdDecompress } from 'node:zlib'
 import { ports } from '../../../base/constants.ts'
+import { partsOf } from '../../../base/exec/local.ts'
 import { ConnectionError, sendRequest } from '../../../base/system/http.ts'
+import { through } from '../../../base/through.ts'
+import { within } from '../../../base/time-limit.ts'
 import { retry } from '../../../base/until.ts'
 import { maxTaskMs } from '../../tasks/protocol.ts'
 
@@ -33,7 +37,7 @@ const params = { [constants.ZSTD_c_compressionLevel]: 1 }
 const chunkSize = 2 ** 20
 
 /**
- * Serves the file, once it is ready, until that many masters have requested it or the rest are late. A master that gets
+ * Sends the file once it is ready, and that many masters have requested it or the rest are late. A master that gets
  * an incomplete copy finds out itself, from the snapshot's checksum.
  */
 export async function shareSnapshot(
@@ -43,25 +47,33 @@ export async function shareSnapshot(
   file: Promise<string>,
   withinMs = connectWithinMs,
 ): Promise<void> {
-  const sent: Promise<unknown>[] = []
-  const allConnected = new AbortController()
+  const receivers: ServerResponse[] = []
+  const hasBegun = new AbortController()
   const server = createServer({ ...pki, requestCert: true }, (request, response) => {
-    if (request.url !== `/${id}`) return void response.writeHead(404).end()
-    const send = (path: string): Promise<void> =>
-      pipeline(
-        createReadStream(path, { highWaterMark: chunkSize }),
-        createZstdCompress({ chunkSize, params }),
-        response.setTimeout(stalledMs),
-      )
-    if (sent.push(file.then(send).catch(() => response.destroy())) === masters) allConnected.abort()
+    if (request.url !== `/${id}` || hasBegun.signal.aborted) return void response.writeHead(404).end()
+    if (receivers.push(response) === masters) hasBegun.abort()
   })
   try {
     await once(server.listen(port, address), 'listening')
-    await sleep(withinMs, undefined, { signal: allConnected.signal }).catch(() => {})
-    await Promise.all(sent)
+    await Promise.allSettled([file, sleep(withinMs, undefined, { signal: hasBegun.signal })])
+    hasBegun.abort()
+    await sendToAll(receivers, file)
   } finally {
     // The last bytes may still be on their way.
     server.close()
+  }
+}
+
+/** Compresses it once, so the slowest receiver sets the pace. One that stalls or fails is dropped. */
+async function sendToAll(receivers: readonly ServerResponse[], file: Promise<string>): Promise<void> {
+  const send = (response: ServerResponse, part: Buffer): Promise<unknown> =>
+    within(stalledMs, new Promise((resolve) => response.write(part, resolve))).catch(() => response.destroy())
+  try {
+    for await (const part of through(createZstdCompress({ chunkSize, params }), partsOf(await file)))
+      await Promise.all(receivers.map((response) => response.destroyed || send(response, part)))
+    for (const response of receivers) response.end()
+  } catch {
+    for (const response of receivers) response.destroy()
   }
 }
 
