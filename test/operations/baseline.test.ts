@@ -339,6 +339,33 @@ test('a DaemonSet that has no node left is named', async () => {
   expect(warnings()).toEqual(['Not compared, because no node matches it any more: shop/DaemonSet/gpu'])
 })
 
+test.each([
+  ['rook-ceph-osd', 'has left', undefined],
+  ['rook-ceph-mon', 'has left', undefined],
+  ['rook-ceph-crashcollector', 'has left', undefined],
+  ['rook-ceph-osd', 'is still there', 'regression'],
+  ['database', 'has left', 'regression'],
+])('a stopped %s whose only node %s', async (app, fate, code) => {
+  const { world, reboot, warnings } = await shop()
+  const pin = { 'kubernetes.io/hostname': 'c.example.com' }
+  world.nodes[2].metadata.labels = pin
+  const place = (readyReplicas: number) =>
+    world.objects.set('/apis/apps/v1/deployments/pinned', {
+      metadata: { namespace: 'shop', name: 'pinned', uid: 'pinned', labels: { app } },
+      spec: { replicas: 1, template: { spec: { nodeSelector: pin } } },
+      status: { replicas: 1, updatedReplicas: 1, readyReplicas },
+    })
+  place(1)
+
+  const { error } = await reboot(['a'], () => {
+    place(0)
+    if (fate === 'has left') world.nodes.pop()
+  })
+
+  expect(error?.code).toBe(code)
+  expect(warnings().filter((text) => text.includes('shop/Deployment/pinned'))).toHaveLength(code ? 0 : 1)
+})
+
 test('a pod that has just started, and crashes by itself, stops nothing', async () => {
   const { world, deploy, reboot } = await shop()
   deploy({ name: 'new', ready: ['c'] })

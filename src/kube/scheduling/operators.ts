@@ -25,6 +25,10 @@ export const isCloudNativePgPrimary = ({ labels }: Replica): boolean =>
 export const isCephNodeAgent = ({ labels: { app = '' } }: Replica): boolean =>
   ['rook-ceph-crashcollector', 'rook-ceph-exporter'].includes(app)
 
+/** It serves the disks or the daemons of one node, so it has no purpose without that node. */
+export const isCephNodeDaemon = ({ app = '' }: Readonly<Record<string, string>>): boolean =>
+  /^rook-ceph-(mon|osd|crashcollector|exporter)$/.test(app)
+
 /** Its operator uses it to hold up a drain until data has moved. It says nothing about how many pods are needed. */
 export const guardsData = (selector: LabelSelector | undefined): boolean =>
   /"(longhorn\.io\/|cnpg\.io\/|strimzi\.io\/|rook-ceph-(mon|osd)")/.test(JSON.stringify(selector ?? {}))

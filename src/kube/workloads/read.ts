@@ -5,6 +5,7 @@ import { collect } from '../api/collect.ts'
 import { type LabelSelector, selectorText } from '../api/label-selector.ts'
 import { type Deployment, isReady, type Pod } from '../api/objects.ts'
 import { type Workload, whyUnready } from '../api/rollout.ts'
+import { isCephNodeDaemon } from '../scheduling/operators.ts'
 import { workloadKey } from '../scheduling/read.ts'
 import { acceptAnnotation, ownerOf } from '../scheduling/replica.ts'
 import { type ContainerStatus, containersOf } from './causes.ts'
@@ -29,6 +30,8 @@ export interface ObservedWorkload extends WorkloadStatus {
   /** Its Helm release, as `NAMESPACE/NAME`. */
   release?: string | undefined
   acceptsOutage: boolean
+  /** The labels of the node whose storage it serves. It is not meant to outlive that node. */
+  servedNode?: Record<string, string> | undefined
   /** Why its controller cannot create pods. */
   failure?: { reason?: string; message?: string } | undefined
 }
@@ -84,6 +87,7 @@ function ofController(kind: string, object: Deployment): [string, ObservedWorklo
         installedLabel in labels || (namespace === 'kube-system' && ['coredns', 'kube-proxy'].includes(name)),
       release: release && `${annotations['meta.helm.sh/release-namespace']}/${release}`,
       acceptsOutage: acceptsOutage(object) || acceptsOutage(spec?.template),
+      servedNode: isCephNodeDaemon(labels) ? spec?.template?.spec?.nodeSelector : undefined,
       failure: object.status?.conditions?.find(({ type }) => type === 'ReplicaFailure'),
     },
   ]

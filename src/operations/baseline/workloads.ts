@@ -2,7 +2,9 @@ import { mapLimit } from '../../base/pool.ts'
 import type { Baseline, RecordedWorkload } from '../../core/baseline/baseline.ts'
 import { compareWorkload, type Verdict } from '../../core/baseline/compare.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
-import { isReady } from '../../kube/api/objects.ts'
+import { collect } from '../../kube/api/collect.ts'
+import { matches } from '../../kube/api/label-selector.ts'
+import { isReady, type Node } from '../../kube/api/objects.ts'
 import { shortenMessage } from '../../kube/smoke-test/findings.ts'
 import { maxConcurrentRequests } from '../../kube/smoke-test/pods.ts'
 import { causeOf, type KubeEvent, warningOf, whyPodUnready } from '../../kube/workloads/causes.ts'
@@ -44,7 +46,7 @@ export interface WorkloadComparer {
     recovered: Set<string>,
     awaitsRollouts: boolean,
   ): Promise<Lagging[]>
-  /** The workloads that someone else has deleted or redeployed, and DaemonSets that have no node left, as of the last poll. */
+  /** The workloads that someone else has deleted or redeployed, and daemons that have no node left, as of the last poll. */
   readonly foreign: Map<string, 'deleted' | 'redeployed' | 'without a node'>
   /** How many pods of Holdfast's own workloads have been updated so far. */
   updatedPods(): number
@@ -72,6 +74,7 @@ export function openComparer(
       one.pods = (await readPods(api, one)).map(statusOf)
     })
     await mapLimit(open, maxConcurrentRequests, ([key, before]) => addMissingPods(api, observed, key, before))
+    const orphans = await readOrphans(api, observed)
     const nowMs = Date.now()
     return open.flatMap(([key, before]): Lagging[] => {
       const workload = observed.get(key)
@@ -80,6 +83,10 @@ export function openComparer(
       foreign.delete(key)
       if (!workload) {
         if (!before.isOwn) foreign.set(key, 'deleted')
+        return []
+      }
+      if (orphans.has(key)) {
+        if (before.ready > 0) foreign.set(key, 'without a node')
         return []
       }
       const { revision, desired, ready, isRollingOut, version } = workload
@@ -112,6 +119,23 @@ export function openComparer(
       return readOnce(api, baseline, recovered, awaitsRollouts)
     },
   }
+}
+
+/** The storage daemons whose node has left the cluster. Its removal needed `--delete-data`, and they can never start again. */
+async function readOrphans(
+  api: KubeApi,
+  observed: ReadonlyMap<string, ObservedWorkload>,
+): Promise<Set<string>> {
+  const down = [...observed].filter(([, { servedNode, ready }]) => servedNode && ready === 0)
+  if (down.length === 0) return new Set()
+  const nodes = await collect(api, '/api/v1/nodes', ({ metadata }: Node) => [
+    { metadata: { labels: metadata?.labels ?? {} } },
+  ])
+  return new Set(
+    down.flatMap(([key, { servedNode: matchLabels = {} }]) =>
+      nodes.some((node) => matches({ matchLabels }, node)) ? [] : key,
+    ),
+  )
 }
 
 /** Evicted pods that an operator has not recreated are still desired, unless its resource is gone or says otherwise. */
