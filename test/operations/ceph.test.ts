@@ -6,6 +6,7 @@ import { checkCeph } from '../../src/operations/ceph/check.ts'
 import { cephWait, openCephGate } from '../../src/operations/ceph/gate.ts'
 import { runSteps } from '../../src/operations/run-steps.ts'
 import { cephCluster, created, osdLabels, progressing } from '../core/ceph/rook.ts'
+import reported from '../core/ceph/testdata/reported.json' with { type: 'json' }
 import { standInApi } from '../kube/smoke-test/stand-in-api.ts'
 import { declare, testOperation } from './support.ts'
 
@@ -107,6 +108,20 @@ describe('a step that takes a node down', () => {
       expect(await run([reboot('a')])).toMatchObject({ done: [], error: { code: 'storage-degraded' } })
     },
   )
+
+  test.each([
+    ['a killed host', 'PG_DEGRADED'],
+    ['a failed module', 'MGR_MODULE_ERROR'],
+  ])('names only the cause in a real report of %s, and shows the wait as failed', async (name, code) => {
+    const { rook, run, events } = await withRook()
+    rook.report = () => reported[name]
+
+    const { error } = await run([reboot('a')])
+
+    expect(error.message).toContain(code)
+    expect(error.message).not.toContain('AUTH_INSECURE')
+    expect(events.findLast((event) => event.id === 'ceph').type).toBe('step-failed')
+  })
 
   test('starts despite ordinary warnings and a reconciliation', async () => {
     const { rook, run } = await withRook()

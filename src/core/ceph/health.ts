@@ -23,6 +23,8 @@ export interface CephReport {
   health: string
   /** Each health check's message, by its code. */
   checks: Readonly<Record<string, string>>
+  /** The codes of those that are more than warnings. */
+  errors: readonly string[]
 }
 
 interface CephState {
@@ -46,14 +48,16 @@ export function stateOf({ report, reportEveryMs }: CephCluster): CephState {
   if (reportEveryMs === undefined)
     return { is: 'unknown', reason: 'healthCheck.daemonHealth.status is disabled' }
   if (!report) return { is: 'unknown', reason: 'Rook has not reported its health yet' }
-  const describe = (codes: RegExp): string =>
+  const describe = (codes: Pick<RegExp, 'test'>): string =>
     Object.entries(report.checks)
       .flatMap(([code, message]) => (codes.test(code) ? `${message.split('\n')[0]} (${code})` : []))
       .join(', ')
   const [is, codes] = statesByCode.find(([, some]) => describe(some) !== '') ?? []
   const isError = !['HEALTH_OK', 'HEALTH_WARN'].includes(report.health)
   if (is && codes && !(is === 'degraded' && isError)) return { is, reason: describe(codes) }
-  const reason = [report.health, describe(/./)].filter(Boolean).join(': ')
+  // Most clusters have several lasting warnings, which would hide an error.
+  const errors = describe({ test: (code) => report.errors.includes(code) || !!codes?.test(code) })
+  const reason = [report.health, errors || describe(/./)].filter(Boolean).join(': ')
   return { is: isError ? 'failing' : 'sound', reason }
 }
 

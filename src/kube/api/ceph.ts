@@ -28,7 +28,11 @@ interface ClusterObject extends KubeObject {
     phase?: string
     message?: string
     conditions?: { type?: string; status?: string }[]
-    ceph?: { health?: string; lastChecked?: string; details?: Record<string, { message?: string }> }
+    ceph?: {
+      health?: string
+      lastChecked?: string
+      details?: Record<string, { message?: string; severity?: string }>
+    }
   }
 }
 
@@ -67,13 +71,14 @@ function clusterOf(object: ClusterObject, daemons: CephCluster['daemons']): Ceph
   const checks = Object.fromEntries(
     Object.entries(details).map(([code, { message = '' }]) => [code, message]),
   )
+  const errors = Object.keys(details).filter((code) => details[code]?.severity === 'HEALTH_ERR')
   return {
     id: `${metadata?.namespace}/CephCluster/${metadata?.name}`,
     isExternal: spec?.external?.enable ?? false,
     managesBudgets: spec?.disruptionManagement?.managePodBudgets ?? false,
     setupProblem: setupProblemOf(object),
     reportEveryMs: disabled ? undefined : durationMs(interval) || defaultReportEveryMs,
-    report: health && Number.isFinite(atMs) ? { atMs, health, checks } : undefined,
+    report: health && Number.isFinite(atMs) ? { atMs, health, checks, errors } : undefined,
     daemons,
   }
 }

@@ -1,5 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { asStep, type Progress } from '../../base/events.ts'
+import { asWait, type Progress } from '../../base/events.ts'
 import { until } from '../../base/until.ts'
 import {
   type CephCluster,
@@ -82,8 +82,12 @@ export function openCephGate(operation: Operation, cluster: () => Cluster): Ceph
       if (found) progress(found.reason)
       return !found || found.finalRemedy !== undefined
     }
-    await asStep(operation.report, 'ceph', "Check Ceph's health", (progress) =>
-      until(() => isOver(progress), limit),
+    await asWait(
+      operation.report,
+      'ceph',
+      "Check Ceph's health",
+      (progress) => until(() => isOver(progress), limit),
+      () => !found,
     )
     return found
   }
