@@ -1,4 +1,4 @@
-import { isCloudNativePg, isCloudNativePgPrimary } from './operators.ts'
+import { isCephCanary, isCloudNativePg, isCloudNativePgPrimary, isSameCephMember } from './operators.ts'
 import type { Volume } from './read.ts'
 import { cached, type Replica } from './replica.ts'
 import { indexBy, type Snapshot } from './snapshot.ts'
@@ -44,8 +44,11 @@ export function dependenciesIn(snapshot: Snapshot): (pod: Replica) => Dependency
     )
   const ofCeph = (namespace: string): Dependency[] =>
     cached(found, `ceph ${namespace}`, () => {
-      const monitors = select(namespace, { matchLabels: { app: 'rook-ceph-mon' } })
-      return [on('its Ceph cluster', monitors, Math.floor(monitors.length / 2) + 1)]
+      const pods = select(namespace, { matchLabels: { app: 'rook-ceph-mon' } }).filter(
+        (pod) => !isCephCanary(pod),
+      )
+      const monitors = pods.filter((pod, at) => !pods.slice(0, at).some((one) => isSameCephMember(pod, one)))
+      return [on('its Ceph cluster', pods, Math.floor(monitors.length / 2) + 1)]
     })
   const ofVolume = ({ nfsServer, cephCluster, longhornShare }: Volume): Dependency[] => [
     ...(nfsServer ? ofServer(nfsServer) : []),

@@ -13,7 +13,29 @@ export function quorumGroupOf({ labels }: Replica): Replica['owner'] | undefined
   return isController === 'true' ? { kind: 'Kafka', name: `${kafka}-controllers` } : undefined
 }
 
+/** Pods of which one is enough, although they have several owners. A standby takes over from Ceph's active manager. */
+export const standbyGroupOf = ({ labels: { app } }: Replica): Replica['owner'] | undefined =>
+  app === 'rook-ceph-mgr' ? { kind: 'CephCluster', name: app } : undefined
+
+/** These keep their state in Ceph or in the API. Their volumes hold only logs, sockets and generated files. */
+export const isStatelessInCeph = ({ app = '' }: Readonly<Record<string, string>>): boolean =>
+  /^rook-ceph-(operator|mgr|mds|rgw)$/.test(app)
+
 export const isOsd = ({ labels: { app } }: Replica): boolean => app === 'rook-ceph-osd'
+
+/** Before Rook replaces a monitor, it finds a node with this pod, which has a monitor's labels but no vote. */
+export const isCephCanary = ({ labels }: Replica): boolean => labels['mon_canary'] === 'true'
+
+/**
+ * Whether they count as one member. A daemon on a lost node has a terminating and a pending pod. Ceph keeps each copy on
+ * another host, so the OSDs of one host count once.
+ */
+export function isSameCephMember(one: Replica, other: Replica): boolean {
+  const id = one.labels['ceph_daemon_id']
+  return (
+    (id !== undefined && id === other.labels['ceph_daemon_id']) || (isOsd(one) && one.node === other.node)
+  )
+}
 
 export const isCloudNativePg = ({ labels, owner }: Replica): boolean =>
   labels['app.kubernetes.io/name'] === 'cloudnative-pg' && owner.kind === 'Deployment'
@@ -29,6 +51,11 @@ export const isCephNodeAgent = ({ labels: { app = '' } }: Replica): boolean =>
 export const isCephNodeDaemon = ({ app = '' }: Readonly<Record<string, string>>): boolean =>
   /^rook-ceph-(mon|osd|crashcollector|exporter)$/.test(app)
 
-/** Its operator uses it to hold up a drain until data has moved. It says nothing about how many pods are needed. */
+/**
+ * Its operator uses it to hold up a drain until data has moved. It says nothing about how many pods are needed. While
+ * an OSD is down, Rook has one for each other failure domain, which selects only by the CRUSH location.
+ */
 export const guardsData = (selector: LabelSelector | undefined): boolean =>
-  /"(longhorn\.io\/|cnpg\.io\/|strimzi\.io\/|rook-ceph-(mon|osd)")/.test(JSON.stringify(selector ?? {}))
+  /"(longhorn\.io\/|cnpg\.io\/|strimzi\.io\/|rook-ceph-(mon|osd)"|topology-location-)/.test(
+    JSON.stringify(selector ?? {}),
+  )

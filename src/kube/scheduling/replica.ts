@@ -1,4 +1,5 @@
 import { isReady, type Pod, type PodSpec } from '../api/objects.ts'
+import { isStatelessInCeph } from './operators.ts'
 import { requestsOf } from './resources.ts'
 
 export const acceptAnnotation = 'holdfast.dev/accept-outage'
@@ -54,7 +55,7 @@ const quorumImage =
   /(^|\/)([\w-]*(etcd|zookeeper|galera|mongo(db)?|rabbitmq)|percona-xtradb-cluster|mongodb-(\w+-server|sharded))([:@]|$)/
 const galeraPort = 4567
 
-function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
+function rulesOf(spec: Partial<PodSpec>, isPinned: boolean, isStateless: boolean) {
   const sidecars = spec.initContainers?.filter(({ restartPolicy }) => restartPolicy === 'Always') ?? []
   const containers = [...(spec.containers ?? []), ...sidecars]
   const mounts = containers.flatMap(({ volumeMounts }) => volumeMounts ?? [])
@@ -63,7 +64,7 @@ function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
     return own.length > 0 && own.every(({ readOnly }) => readOnly)
   }
   const writes = (...types: string[]) =>
-    !!spec.volumes?.some((one) => types.some((type) => type in one) && !isReadOnly(one.name))
+    !isStateless && !!spec.volumes?.some((one) => types.some((type) => type in one) && !isReadOnly(one.name))
   return {
     requests: requestsOf(spec),
     limits: requestsOf(spec, 'limits'),
@@ -148,6 +149,6 @@ export function replicaOf(pod: Pod, shared: Map<string, unknown>): Replica {
     isTerminating: !!metadata?.deletionTimestamp,
     accepts: metadata?.annotations?.[acceptAnnotation],
     claims: share(claimsOf(pod)),
-    rules: share(rulesOf(spec ?? {}, isPinned)),
+    rules: share(rulesOf(spec ?? {}, isPinned, isStatelessInCeph(metadata?.labels ?? {}))),
   }
 }

@@ -1,5 +1,11 @@
 import { smokeTestLabel } from '../smoke-test/objects.ts'
-import { isCephNodeAgent, isOsd, quorumGroupOf } from './operators.ts'
+import {
+  isCephCanary,
+  isCephNodeAgent,
+  isSameCephMember,
+  quorumGroupOf,
+  standbyGroupOf,
+} from './operators.ts'
 import { type Controller, workloadKey } from './read.ts'
 import { cached, type Replica } from './replica.ts'
 import { indexBy, type Snapshot } from './snapshot.ts'
@@ -41,6 +47,9 @@ export function quorumOf({ kind, name, controller, pods }: Workload): number {
   return hasQuorum ? Math.floor(Math.max(controller?.replicas ?? 0, pods.length) / 2) + 1 : 1
 }
 
+/** The application of a pod that shares it with other controllers' pods. */
+const groupOf = (pod: Replica): Replica['owner'] | undefined => quorumGroupOf(pod) ?? standbyGroupOf(pod)
+
 /** An arbiter votes with the StatefulSet that it is named after. */
 function ownerOf(pod: Replica, { controllers, controllerOf }: Snapshot): Replica['owner'] {
   const { namespace, owner, rules } = pod
@@ -48,7 +57,7 @@ function ownerOf(pod: Replica, { controllers, controllerOf }: Snapshot): Replica
     const members = { ...owner, name: owner.name.slice(0, -'-arbiter'.length) }
     if (controllers.has(workloadKey(namespace, members))) return members
   }
-  return quorumGroupOf(pod) ?? controllerOf(pod)?.owner ?? owner
+  return groupOf(pod) ?? controllerOf(pod)?.owner ?? owner
 }
 
 /** Groups pods by controller. Leaves out Jobs, node agents, and the only backend of a webhook or API. Pure. */
@@ -81,8 +90,8 @@ export function workloadsOf(
     // A pod that is shutting down normally may be the last one of a deleted workload.
     if (pod.isTerminating && snapshot.nodeByName.get(pod.node)?.isReady) continue
     const { pods, ready } = of(pod)
-    // Ceph keeps each copy on another host, so the OSDs of one host count once.
-    const isCounted = (some: Replica[]) => isOsd(pod) && some.some(({ node }) => node === pod.node)
+    if (isCephCanary(pod)) continue
+    const isCounted = (some: Replica[]) => !!groupOf(pod) && some.some((one) => isSameCephMember(pod, one))
     if (!isCounted(pods)) pods.push(pod)
     if (serves(pod) && !isCounted(ready)) ready.push(pod)
   }
@@ -90,7 +99,7 @@ export function workloadsOf(
     !!one?.replicas &&
     !one.hasReadyPods &&
     !one.owner &&
-    !snapshot.select(one.namespace, one.selector).some(serves)
+    !snapshot.select(one.namespace, one.selector).some((pod) => serves(pod) || groupOf(pod))
   for (const one of snapshot.controllers.values()) if (lacksPods(one)) named(one.namespace, one)
   for (const budget of snapshot.budgets) {
     const pods = snapshot

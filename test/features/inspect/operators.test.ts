@@ -133,3 +133,65 @@ test('a pool with more replicas than failure domains gets a note', async () => {
 
   expect(notes).toEqual([expect.stringMatching(/CephBlockPool shop\/data .* 3 .* 2/)])
 })
+
+// The labels, selectors and volumes below are those of a running Rook 1.20.6.
+const daemonLabels = (type: string, id: string) => ({
+  app: `rook-ceph-${type}`,
+  ceph_daemon_id: id,
+  [type]: id,
+})
+const daemon = (type: string, id: string, on: string, labels = {}, spec = {}) => {
+  const [name, matchLabels] = [`rook-ceph-${type}-${id}`, daemonLabels(type, id)]
+  return [
+    object('Deployment', name, { replicas: 1, selector: { matchLabels } }),
+    ...pods(name, on, spec, 'ReplicaSet', {
+      labels: { 'pod-template-hash': 'x', ...matchLabels, ...labels },
+    }),
+  ]
+}
+const unready = (objects: ReturnType<typeof daemon>) => objects.map((one) => ({ ...one, status: {} }))
+const risksOf = async (objects: Objects) =>
+  (await inspect(objects)).applications.atRisk.map(({ name, down, outages }) => [
+    name,
+    down ? 'down' : outages.flatMap(({ loss, name }) => (loss === 'node' ? name : [])).sort(),
+  ])
+
+test('a standby manager takes over, and a manager has no files to lose', async () => {
+  const logs = { volumes: [{ name: 'rook-ceph-log', hostPath: { path: '/var/lib/rook/rook-ceph/log' } }] }
+  const manager = (id: string, on: string) => daemon('mgr', id, on, {}, logs)
+
+  expect(await risksOf([manager('a', 'a1'), manager('b', 'b1')])).toEqual([])
+  expect(await stoppedBy('rook-ceph-mgr', [manager('a', 'a1')])).toEqual([
+    expect.not.stringContaining('hostPath'),
+  ])
+})
+
+test.each<[string, Objects]>([
+  ['is unready', []],
+  ['has a second pod', [unready(daemon('mon', 'c', ''))]],
+  ['is being replaced', [unready(daemon('mon', 'd', '', { mon_canary: 'true' }))]],
+])('two of three monitors have a quorum while the third %s', async (_, more) => {
+  const monitors = [daemon('mon', 'a', 'a1'), daemon('mon', 'b', 'b1'), unready(daemon('mon', 'c', 'c1'))]
+
+  expect(
+    await risksOf([node('c1', 'Unknown'), ...monitors, ...more, pods('web', 'a2 b1', claim), cephVolume]),
+  ).toEqual([
+    ['shop/web', ['a1', 'b1']],
+    ['shop/rook-ceph-mon', ['a1', 'b1']],
+  ])
+})
+
+test("Rook's budgets for single failure domains are neither an outage nor a problem", async () => {
+  const blocking = object(
+    'PodDisruptionBudget',
+    'rook-ceph-osd-host-a1',
+    { maxUnavailable: 0, selector: { matchLabels: { 'topology-location-host': 'a1' } } },
+    {},
+    { expectedPods: 1, currentHealthy: 1, desiredHealthy: 1, disruptionsAllowed: 0 },
+  )
+
+  const report = await inspect([node('c1'), osds('a1 b1 c1'), pool(replicated(3)), blocking])
+
+  expect(report.applications.atRisk).toEqual([])
+  expect(JSON.stringify(report)).not.toContain('rook-ceph-osd-host-a1')
+})
