@@ -73,11 +73,15 @@ const applicationsIn = (snapshot: Snapshot): Workload[] =>
     (one) => isApplication(one) && !isDns(one) && one.ready.length > 0 && one.ready.every(isMovable),
   )
 
+const isCeph = ({ kind }: Workload): boolean => kind === 'CephCluster'
+
 export interface DrainEffects {
   /** Those that have no ready pod for a while. Without an obstacle, only until a pod has started elsewhere. */
   stopped: Disrupted[]
   /** Those whose PodDisruptionBudget holds up the drain. */
   blocking: Disrupted[]
+  /** The same for Ceph, whose budgets Rook sets to protect data. */
+  recovering: string[]
   barePods: string[]
   emptyDirs: string[]
 }
@@ -106,7 +110,8 @@ export function drainEffects(facts: ApplicationFacts, batches: readonly (readonl
   }
   return {
     stopped: [...stopped.values()],
-    blocking: [...blocking.values()],
+    blocking: [...blocking].flatMap(([one, found]) => (isCeph(one) ? [] : found)),
+    recovering: [...blocking.keys()].filter(isCeph).map(nameOf),
     barePods: evicted.filter(({ owner }) => owner.kind === 'Pod').map(nameOf),
     emptyDirs: evicted.filter(({ rules }) => rules.hasEmptyDir).map(nameOf),
   }

@@ -155,6 +155,11 @@ describe('a drain', () => {
       [/until their node is back.*shop\/db \(.*volume\)/],
     ],
     ['a budget without slack', [...pods('web', 'b'), budget('web', 1)], [/drain waits.*shop\/web$/]],
+    [
+      "Rook's budget without slack",
+      [...pods('rook-ceph-osd', 'bc'), budget('rook-ceph-osd', 2)],
+      [/Ceph daemons have recovered: shop\/rook-ceph-osd$/],
+    ],
     ['a budget with slack', [...pods('web', 'bb'), budget('web', 1)], []],
     ['a bare pod', pods('debug', 'b', {}, ''), [/no controller replaces: shop\/debug-0$/]],
     [

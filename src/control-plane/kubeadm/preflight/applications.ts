@@ -34,7 +34,7 @@ function describeDisruption(
   facts: ApplicationFacts,
   { drained, until, isDrained = true, restarted = [] }: Disruption,
 ): Problem[] {
-  const { stopped, blocking, barePods, emptyDirs } = drainEffects(facts, drained)
+  const { stopped, blocking, recovering, barePods, emptyDirs } = drainEffects(facts, drained)
   const list = (what: string, names: readonly string[], remedy: string): Problem[] =>
     names.length > 0
       ? [warning('applications', `${what}: ${andList(truncated(names.toSorted(), maxListed))}`, remedy)]
@@ -45,6 +45,11 @@ function describeDisruption(
       'the drain waits, because the PodDisruptionBudget of these applications allows no eviction',
       blocking.map(({ name }) => name),
       'Add a replica, or relax the budget.',
+    ),
+    ...list(
+      'the drain waits until these Ceph daemons have recovered',
+      recovering,
+      'Bring back those that are down. Their budgets protect data, so do not relax them.',
     ),
     ...list(
       'the drain deletes these pods, which no controller replaces',
