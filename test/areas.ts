@@ -24,6 +24,7 @@ const listed: Record<string, Area> = {
   'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
   'lived-in': { folders: ['joining'] },
   repair: { folders: ['replacing'] },
+  rook: { minutes: 35 },
 }
 
 const adopted = Object.values(listed).flatMap(({ folders = [] }) => folders)
@@ -41,7 +42,7 @@ export const areas: Record<string, string[]> = Object.fromEntries(
 
 /** They judge speed or need all CPUs, so no other file runs next to them. */
 const soloFiles: string[] = [
-  'test/soak/{calico,changes,commands,conformance,fleet,fleet-hosts,hosts-faults,hosts-vm,vm}/*.test.ts',
+  'test/soak/{calico,changes,commands,conformance,fleet,fleet-hosts,hosts-faults,hosts-vm,rook,vm}/*.test.ts',
   'test/soak/backups/0-during-upgrade.test.ts',
   'test/soak/healing/0[45]-*.test.ts',
   'test/soak/hosts-diagnose/{generated,reported}.test.ts',

@@ -10,7 +10,7 @@ const subjects: readonly [subject: string, path: RegExp][] = [
   ['Clusters and backups from earlier releases', /\/compatibility\//],
   ['Installation, assets and other Linux environments', /\/(package|assets|computers|arm64)\//],
   ['Commands in the guides', /\/(manual|aws-docs)\//],
-  ['Pod networks and charts', /\/(calico|cilium[^/]*|charts)\//],
+  ['Pod networks and charts', /\/(calico|cilium[^/]*|charts|rook)\//],
   ['Fleets', /\/fleet/],
   ['AWS, on the emulator', /\/aws/],
   ['`inspect`', /\/inspect\//],
