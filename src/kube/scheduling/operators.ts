@@ -17,10 +17,6 @@ export function quorumGroupOf({ labels }: Replica): Replica['owner'] | undefined
 export const standbyGroupOf = ({ labels: { app } }: Replica): Replica['owner'] | undefined =>
   app === 'rook-ceph-mgr' ? { kind: 'CephCluster', name: app } : undefined
 
-/** These keep their state in Ceph or in the API. Their volumes hold only logs, sockets and generated files. */
-export const isStatelessInCeph = ({ app = '' }: Readonly<Record<string, string>>): boolean =>
-  /^rook-ceph-(operator|mgr|mds|rgw)$/.test(app)
-
 export const isOsd = ({ labels: { app } }: Replica): boolean => app === 'rook-ceph-osd'
 
 /** Before Rook replaces a monitor, it finds a node with this pod, which has a monitor's labels but no vote. */

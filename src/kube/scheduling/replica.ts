@@ -1,5 +1,4 @@
 import { isReady, type Pod, type PodSpec } from '../api/objects.ts'
-import { isStatelessInCeph } from './operators.ts'
 import { requestsOf } from './resources.ts'
 
 export const acceptAnnotation = 'holdfast.dev/accept-outage'
@@ -54,6 +53,9 @@ const databaseImage = /(^|\/)(etcd|mariadb|mongo(db)?|mysql|postgres(ql)?|rabbit
 const quorumImage =
   /(^|\/)([\w-]*(etcd|zookeeper|galera|mongo(db)?|rabbitmq)|percona-xtradb-cluster|mongodb-(\w+-server|sharded))([:@]|$)/
 const galeraPort = 4567
+
+/** These pods of Rook keep their state in Ceph or in the API. Their volumes hold only logs, sockets and generated files. */
+const isStatelessInCeph = ({ app = '' }: Labels): boolean => /^rook-ceph-(operator|mgr|mds|rgw)$/.test(app)
 
 function rulesOf(spec: Partial<PodSpec>, isPinned: boolean, isStateless: boolean) {
   const sidecars = spec.initContainers?.filter(({ restartPolicy }) => restartPolicy === 'Always') ?? []
