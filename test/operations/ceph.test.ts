@@ -210,6 +210,28 @@ describe('a step that takes a node down', () => {
     expect([done, error.code]).toEqual([['a', 'b'], 'storage-degraded'])
   })
 
+  test.each([
+    { action: 'remove-host', where: 'a', nodes: ['a'] },
+    { action: 'replace-machine', where: 'a', machine: 'a' },
+    { action: 'set-group', where: 'a', group: { name: 'nodes', size: 2 }, removes: ['a'] },
+  ])('keeps a drained node whose disks Ceph may need to serve its data: $action', async (step) => {
+    const { rook, run, world, placeOsd } = await withRook()
+    world.nodes[0].spec = { unschedulable: true }
+    placeOsd('a', undefined)
+    const repair = { isRepair: true }
+
+    for (const codes of ['OSD_DOWN PG_DEGRADED PG_AVAILABILITY', 'error']) {
+      rook.codes = codes
+      expect(await run([step], repair)).toMatchObject({ done: [], error: { code: 'storage-degraded' } })
+      expect((await run([reboot('a')], repair)).done).toEqual(['a'])
+    }
+    rook.codes = 'OSD_DOWN PG_DEGRADED'
+    expect((await run([step], { ...repair, ...patient })).done).toEqual(['a'])
+    rook.codes = 'PG_AVAILABILITY'
+    world.nodes[0].status.conditions[0].status = 'Unknown'
+    expect((await run([step], repair)).done).toEqual(['a'])
+  })
+
   test('is not held up by a cluster that is accepted, external or without OSDs', async () => {
     const { rook, run, removeOsds, events } = await withRook()
     rook.codes = 'PG_AVAILABILITY'

@@ -79,16 +79,22 @@ export interface LeavingNode {
   /** False if it has no Node. */
   isReady: boolean
   isCordoned: boolean
+  /** It does not come back, and neither do its disks. */
+  isRemoved: boolean
 }
+
+const isInService = ({ name, isReady, isCordoned }: LeavingNode, { daemons }: CephCluster): boolean =>
+  isReady && (!isCordoned || daemons.some(({ node }) => node === name))
 
 /**
  * Whether taking these nodes down could harm it. A node that is down or drained already may be the reason why it is
- * degraded, and the step is what brings that node back. Without OSDs, it has no data and is never healthy.
+ * degraded, and the step is what brings that node back. But a drained node's disks may have the last copies, if another
+ * has failed since. Without OSDs, it has no data and is never healthy.
  */
-export function isAffected({ isExternal, daemons }: CephCluster, nodes: readonly LeavingNode[]): boolean {
-  const isInService = ({ name, isReady, isCordoned }: LeavingNode): boolean =>
-    isReady && (!isCordoned || daemons.some(({ node }) => node === name))
-  return !isExternal && daemons.some(({ kind }) => kind === 'osd') && nodes.some(isInService)
+export function isAffected(cluster: CephCluster, nodes: readonly LeavingNode[]): boolean {
+  const matters = (node: LeavingNode): boolean =>
+    isInService(node, cluster) || (node.isReady && node.isRemoved)
+  return !cluster.isExternal && cluster.daemons.some(({ kind }) => kind === 'osd') && nodes.some(matters)
 }
 
 export interface CephObstacle {
@@ -116,6 +122,8 @@ export function obstacleTo(
   const { is, reason } = stateOf(cluster)
   const described = `${is === 'unknown' ? `the state of ${id}` : id} is ${is}: ${reason}`
   if (reportEveryMs === undefined) return { reason: described, finalRemedy: 'Enable it' }
-  if (is !== 'sound') return { reason: described }
+  // Degraded data is still served, so it does not depend on nodes that are drained already.
+  const isSpared = is === 'degraded' && !nodes.some((node) => isInService(node, cluster))
+  if (is !== 'sound' && !isSpared) return { reason: described }
   return report?.atMs === outdatedAtMs ? { reason: `Rook has yet to report on ${id} again` } : undefined
 }

@@ -64,10 +64,19 @@ export function openGuard(operation: Operation, change: Change): Guard {
   /** The nodes that the current steps may take down. */
   let cleared: readonly string[] = []
 
-  async function awaitCeph(nodes: readonly string[], isRepairing: boolean): Promise<void> {
+  async function awaitCeph(
+    nodes: readonly string[],
+    isRepairing: boolean,
+    removed: readonly string[] = [],
+  ): Promise<void> {
     if (nodes.length === 0) return
     const isExpected = comparison !== undefined || change.cluster().declaration.cluster.spec.addons.rook
-    await ceph.pass({ nodes, timeoutMs: change.drainTimeoutMs, mayLackApi: isRepairing || !isExpected })
+    await ceph.pass({
+      nodes,
+      removed,
+      timeoutMs: change.drainTimeoutMs,
+      mayLackApi: isRepairing || !isExpected,
+    })
   }
 
   /** @param timeoutMs 0 waits neither for the API nor for young pods */
@@ -115,7 +124,8 @@ export function openGuard(operation: Operation, change: Change): Guard {
       if (!repairs(effect)) await comparison?.compare(effect)
       // Pods keep running while a host gets new settings.
       cleared = effect.action === 'configure-host' ? [] : effect.takes
-      await awaitCeph(cleared, repairs(effect))
+      const removed = cleared.filter((node) => !effect.changes.includes(node))
+      await awaitCeph(cleared, repairs(effect), removed)
       for (const step of effect.steps) pending.delete(step)
       await comparison?.begin(effect, [...pending])
     },

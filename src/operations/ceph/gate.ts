@@ -27,6 +27,8 @@ const requestLimits = { timeoutMs: 10_000 }
 interface Request {
   /** Default: a node that is in service. */
   nodes?: readonly string[]
+  /** Those of them that do not come back. */
+  removed?: readonly string[]
   timeoutMs?: number | undefined
   /** Whether it may go on if the API cannot be read, as when the step is what repairs the API. */
   mayLackApi?: boolean
@@ -46,14 +48,15 @@ export function openCephGate(operation: Operation, cluster: () => Cluster): Ceph
   /** Undefined until the API has been read. */
   let hasCeph: boolean | undefined
 
-  async function read(api: KubeApi, names: readonly string[] | undefined) {
+  async function read(api: KubeApi, request: Request) {
     const all = (await readCephClusters(api)).filter(({ id }) => !acceptsOutageOf(operation, id))
     hasCeph = all.length > 0
-    const nodes = hasCeph ? await readNodes(api, names) : []
+    const nodes = hasCeph ? await readNodes(api, request) : []
     return { nodes, affected: all.filter((one) => isAffected(one, nodes)) }
   }
 
-  async function obstacle({ nodes: names, timeoutMs = defaultTimeoutMs, mayLackApi }: Request) {
+  async function obstacle(request: Request) {
+    const { timeoutMs = defaultTimeoutMs, mayLackApi } = request
     const settledAtMs = performance.now() + cephWait.settleMs
     const outdated = new Map<string, { atMs: number | undefined; isSettled: boolean }>()
     function outdatedAtMs({ id, report }: CephCluster): number | undefined {
@@ -62,7 +65,7 @@ export function openCephGate(operation: Operation, cluster: () => Cluster): Ceph
       return outdated.get(id)?.atMs
     }
     const look = (mayPassUnread = false): Promise<Obstacle | undefined> =>
-      withAdminApi(cluster(), (api) => read(api, names), requestLimits).then(
+      withAdminApi(cluster(), (api) => read(api, request), requestLimits).then(
         ({ nodes, affected }) =>
           affected.flatMap((one) => {
             const found = obstacleTo(one, nodes, outdatedAtMs(one))
@@ -103,12 +106,17 @@ export function openCephGate(operation: Operation, cluster: () => Cluster): Ceph
   }
 }
 
-async function readNodes(api: KubeApi, names: readonly string[] | undefined): Promise<LeavingNode[]> {
-  if (!names) return [{ name: '', isReady: true, isCordoned: false }]
+async function readNodes(api: KubeApi, { nodes: names, removed = [] }: Request): Promise<LeavingNode[]> {
+  if (!names) return [{ name: '', isReady: true, isCordoned: false, isRemoved: false }]
   return Promise.all(
     names.map(async (name) => {
       const node = await api.tryGet<Node>(`/api/v1/nodes/${name}`)
-      return { name, isReady: !!node && isReady(node), isCordoned: node?.spec?.unschedulable ?? false }
+      return {
+        name,
+        isReady: !!node && isReady(node),
+        isCordoned: node?.spec?.unschedulable ?? false,
+        isRemoved: removed.includes(name),
+      }
     }),
   )
 }
