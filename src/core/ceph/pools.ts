@@ -22,6 +22,8 @@ export interface Osd {
   node: string
   /** Rook's labels, which have its device class and CRUSH location. */
   labels: Readonly<Record<string, string>>
+  /** It is down, and Ceph may not have rebuilt its copies. */
+  isMissing?: boolean
 }
 
 const domainOf = ({ failureDomain }: CephPool, { name, node, labels }: Osd): string =>
@@ -41,9 +43,9 @@ export function copiesOn(pool: CephPool, osds: readonly Osd[]): number {
   )
 }
 
-/** The fewest copies of one object that remain without the OSDs of these nodes. */
+/** The fewest copies of one object that remain without the OSDs of these nodes, and those that are missing. */
 function copiesWithout(pool: CephPool, osds: readonly Osd[], lost: ReadonlySet<string>): number {
-  const gone = osds.filter(({ node }) => lost.has(node))
+  const gone = osds.filter(({ node, isMissing }) => isMissing || lost.has(node))
   return copiesOn(pool, osds) - copiesOn(pool, gone)
 }
 

@@ -1,4 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
+import { currentStateOf } from '../../core/ceph/health.ts'
 import type { Osd } from '../../core/ceph/pools.ts'
 import { isExpiring } from '../../core/plan/recycle-bin.ts'
 import { whyItStays } from '../../core/plan/volume-history.ts'
@@ -11,7 +12,7 @@ import type {
   Unknown,
 } from '../../core/stored-data.ts'
 import { type KubeApi, KubeApiError, type KubeObject } from './api.ts'
-import { readCephPools } from './ceph.ts'
+import { readCephClusters, readCephPools } from './ceph.ts'
 import { collect } from './collect.ts'
 import { type LabelSelector, matches } from './label-selector.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod, PodSpec } from './objects.ts'
@@ -23,6 +24,7 @@ type NodeSelector = NonNullable<NonNullable<PersistentVolume['spec']>['nodeAffin
 
 interface Daemon extends KubeObject {
   spec?: { nodeID?: string; template?: { spec?: { nodeSelector?: Record<string, string> } } }
+  status?: { readyReplicas?: number }
 }
 
 interface Workload extends KubeObject {
@@ -257,12 +259,16 @@ function pinnedTo({ spec }: Daemon, nodes: Nodes): string[] {
 }
 
 /** An OSD on any other node gets its selector as the node's name, and a portable one its own name. */
-const readOsds = (api: Reader, nodes: Nodes): Promise<Osd[]> =>
-  collect(api, daemonPaths['ceph-osd'], (daemon: Daemon) => {
+async function readOsds(api: Reader, nodes: Nodes): Promise<Osd[]> {
+  // An OSD's Deployment outlives its machine, also once Ceph has rebuilt its copies.
+  const sound = (await readCephClusters(api)).filter((one) => currentStateOf(one, Date.now()).is === 'sound')
+  return collect(api, daemonPaths['ceph-osd'], (daemon: Daemon) => {
     const { namespace = '', name = '', labels = {} } = daemon.metadata ?? {}
     const [selected = name] = Object.values(daemon.spec?.template?.spec?.nodeSelector ?? {})
-    return [{ namespace, name, labels, node: pinnedTo(daemon, nodes)[0] ?? selected }]
+    const isMissing = !daemon.status?.readyReplicas && !sound.some(({ id }) => id.startsWith(`${namespace}/`))
+    return [{ namespace, name, labels, isMissing, node: pinnedTo(daemon, nodes)[0] ?? selected }]
   })
+}
 
 async function readDaemons(api: Reader, nodes: Nodes): Promise<StorageDaemon[]> {
   const found = (Object.keys(daemonPaths) as StorageDaemon['kind'][]).map((kind) =>

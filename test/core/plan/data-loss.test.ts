@@ -4,7 +4,7 @@ import { dataLoss, describeLoss, preventsRepair } from '../../../src/core/plan/d
 import { KubeApiError } from '../../../src/kube/api/api.ts'
 import { kubeApiError } from '../../../src/kube/api/api-transport.ts'
 import { readNodeData } from '../../../src/kube/api/node-data.ts'
-import { osdLabels, replicated } from '../ceph/rook.ts'
+import { cephCluster, osdLabels, replicated } from '../ceph/rook.ts'
 
 const hostname = 'kubernetes.io/hostname'
 const nodes = [
@@ -258,11 +258,33 @@ describe('a machine', () => {
     const osds = ['host-a', 'b', 'b', 'c'].map((host, at) => ({
       metadata: { ...metadata, name: `osd-${at}`, labels: osdLabels(host, host === 'c' ? 'hdd' : 'ssd') },
       spec: { template: { spec: { nodeSelector: { [hostname]: host } } } },
+      status: { readyReplicas: 1 },
     }))
 
     const lost = await lostWith({ 'ceph-osd': osds, cephblockpools: [{ metadata, spec }] })
 
     expect(lost.map((text) => text.includes('CephBlockPool rook-ceph/data'))).toEqual(isLost)
+  })
+
+  test.each([
+    ['three replicas, one host down', replicated(3), ['x'], 'PG_DEGRADED', false],
+    ['three replicas, two hosts down', replicated(3), ['x', 'y'], 'PG_AVAILABILITY', true],
+    ['two replicas, one host down', replicated(2), ['x'], 'PG_DEGRADED', true],
+    ['chunks, one host down', coded(1, 'host'), ['x'], 'PG_DEGRADED', true],
+    ['two replicas, and no answer from Ceph', replicated(2), ['x'], 'error', true],
+    ['two replicas that Ceph has rebuilt', replicated(2), ['x'], '', false],
+  ])('an OSD that is down is no copy: %s', async (_, spec, down, codes, isLost) => {
+    const metadata = { namespace: 'rook-ceph', name: 'data' }
+    const osds = ['b', 'x', 'y'].map((host) => ({
+      metadata: { ...metadata, name: `osd-${host}`, labels: osdLabels(host) },
+      spec: { template: { spec: { nodeSelector: { [hostname]: host } } } },
+      status: down.includes(host) ? {} : { readyReplicas: 1 },
+    }))
+    const cephclusters = [cephCluster(codes)]
+
+    const lost = await lostWith({ 'ceph-osd': osds, cephblockpools: [{ metadata, spec }], cephclusters })
+
+    expect(lost.map((text) => text.includes('CephBlockPool rook-ceph/data'))).toEqual([false, isLost, false])
   })
 
   test.each(['nodes', 'persistentvolumes', 'persistentvolumeclaims', 'pods', 'ceph-mon', 'replicas'])(
