@@ -1,4 +1,4 @@
-import type { CephPool, Osd } from './ceph/pools.ts'
+import type { CephPool, Monitor, Osd } from './ceph/pools.ts'
 
 /** The inputs of `dataLoss`. They are here because the Kubernetes client and the plans do not import each other. */
 
@@ -56,8 +56,8 @@ export interface NodeData {
   volumes: readonly StoredVolume[]
   pods: readonly StoredPod[]
   daemons: readonly StorageDaemon[]
-  /** Only if one of the nodes has an OSD. `osds` has those of every node. */
-  ceph?: { pools: readonly CephPool[]; osds: readonly Osd[] }
+  /** Only if one of the nodes has a monitor or an OSD. It has the daemons of every node. */
+  ceph?: { pools: readonly CephPool[]; osds: readonly Osd[]; monitors: readonly Monitor[] }
   /** The PVCs that Nodes own directly. */
   claims?: readonly OwnedClaim[]
 }

@@ -1,4 +1,4 @@
-/** What Ceph's pools tolerate, given where the OSDs are. Pure. */
+/** What Ceph's pools and monitors tolerate, given where the daemons are. Pure. */
 
 export interface CephPool {
   namespace: string
@@ -57,3 +57,16 @@ export const poolStopsWith = (pool: CephPool, osds: readonly Osd[], lost: Readon
 export const losesDataWith = (pool: CephPool, osds: readonly Osd[], node: string): boolean =>
   osds.some((osd) => osd.node === node && copiesOn(pool, [osd]) > 0) &&
   copiesWithout(pool, osds, new Set([node])) < pool.minToSurvive
+
+export interface Monitor {
+  namespace: string
+  node: string
+  isReady: boolean
+}
+
+/** The namespaces of the Ceph clusters whose other monitors are too few to agree on replacing this node's. */
+export const quorumsLostWith = (monitors: readonly Monitor[], node: string): string[] =>
+  [...Map.groupBy(monitors, ({ namespace }) => namespace)].flatMap(([namespace, own]) => {
+    const left = own.filter((one) => one.isReady && one.node !== node)
+    return own.some((one) => one.node === node) && left.length <= own.length / 2 ? namespace : []
+  })

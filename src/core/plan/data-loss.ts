@@ -1,7 +1,7 @@
 import { andList, truncated } from '../../spec/nearest.ts'
 import type { InstanceGroupSpec } from '../../spec/types.ts'
 import { valueAt } from '../../spec/value-at.ts'
-import { losesDataWith } from '../ceph/pools.ts'
+import { losesDataWith, quorumsLostWith } from '../ceph/pools.ts'
 import type { NamedObject, NodeData, OwnedClaim, StoredVolume, Unknown } from '../stored-data.ts'
 
 /** A machine is terminated. `readNodeData` gives `data`. */
@@ -47,6 +47,7 @@ const words = {
   'daemon-path': ['the per-node directory', 'the per-node directories'],
   'ceph-monitor': ['the Ceph monitor', 'the Ceph monitors'],
   'ceph-osd': ['the Ceph OSD', 'the Ceph OSDs'],
+  'ceph-quorum': ['the quorum of the Ceph cluster in', 'the quorum of the Ceph clusters in'],
   'ceph-pool': ['data that no other node can rebuild in'],
   'longhorn-replica': ['the Longhorn replica', 'the Longhorn replicas'],
   ceph: ['the Ceph data in'],
@@ -147,6 +148,7 @@ function onNode(node: string, { volumes, daemons, pods, ceph }: NodeData): Loss[
   return [
     ...claims,
     ...daemons.filter((one) => one.node === node).map(({ kind, name }) => ({ kind, name })),
+    ...lossesOf('ceph-quorum', quorumsLostWith(ceph?.monitors ?? [], node)),
     ...lossesOf('ceph-pool', [...new Set(pools.map(({ owner }) => owner))]),
     ...folders,
   ]

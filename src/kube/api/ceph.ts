@@ -11,6 +11,10 @@ type Reader = Pick<KubeApi, 'each'>
 export const rookGroup = 'ceph.rook.io'
 export const poolResources = ['cephblockpools', 'cephfilesystems', 'cephobjectstores'] as const
 
+/** Before Rook replaces a monitor, it finds a node with this pod, which has a monitor's labels but no vote. */
+export const isCephCanary = ({ labels }: { labels: Readonly<Record<string, string>> }): boolean =>
+  labels['mon_canary'] === 'true'
+
 /** Empty if Rook is not installed. */
 const listOfRook = <T, Kept>(api: Reader, resource: string, keep: (object: T) => Kept[]): Promise<Kept[]> =>
   collect(api, `/apis/${rookGroup}/v1/${resource}`, keep).catch((error: unknown) => {

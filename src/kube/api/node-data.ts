@@ -1,6 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
 import { currentStateOf } from '../../core/ceph/health.ts'
-import type { Osd } from '../../core/ceph/pools.ts'
 import { isExpiring } from '../../core/plan/recycle-bin.ts'
 import { whyItStays } from '../../core/plan/volume-history.ts'
 import type {
@@ -12,7 +11,7 @@ import type {
   Unknown,
 } from '../../core/stored-data.ts'
 import { type KubeApi, KubeApiError, type KubeObject } from './api.ts'
-import { readCephClusters, readCephPools } from './ceph.ts'
+import { isCephCanary, readCephClusters, readCephPools } from './ceph.ts'
 import { collect } from './collect.ts'
 import { type LabelSelector, matches } from './label-selector.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod, PodSpec } from './objects.ts'
@@ -66,8 +65,7 @@ export async function readNodeData(api: Reader, names: readonly string[]): Promi
     // After the volumes, so that a bound volume's PVC is missing only if it has been deleted.
     const { wanted, owned } = await readClaims(api, pods)
     const volumes = found.filter(({ claim = '', goesWithClaim }) => !goesWithClaim || wanted.has(claim))
-    const hasOsds = daemons.some(({ kind }) => kind === 'ceph-osd')
-    const ceph = hasOsds && { ceph: { pools: await readCephPools(api), osds: await readOsds(api, nodes) } }
+    const ceph = daemons.some(({ kind }) => kind.startsWith('ceph-')) && { ceph: await readCeph(api, nodes) }
     return { volumes: await withUnplaced(api, volumes), pods, daemons, claims: owned, ...ceph }
   } catch (error) {
     return { unknown: messageOf(error).split('\n')[0] ?? '' }
@@ -258,16 +256,33 @@ function pinnedTo({ spec }: Daemon, nodes: Nodes): string[] {
   )
 }
 
-/** An OSD on any other node gets its selector as the node's name, and a portable one its own name. */
-async function readOsds(api: Reader, nodes: Nodes): Promise<Osd[]> {
-  // An OSD's Deployment outlives its machine, also once Ceph has rebuilt its copies.
-  const sound = (await readCephClusters(api)).filter((one) => currentStateOf(one, Date.now()).is === 'sound')
-  return collect(api, daemonPaths['ceph-osd'], (daemon: Daemon) => {
+/** A daemon on any other node gets its selector as the node's name, and a portable one its own name. */
+const readCephDaemons = (api: Reader, kind: 'ceph-monitor' | 'ceph-osd', nodes: Nodes) =>
+  collect(api, daemonPaths[kind], (daemon: Daemon) => {
     const { namespace = '', name = '', labels = {} } = daemon.metadata ?? {}
     const [selected = name] = Object.values(daemon.spec?.template?.spec?.nodeSelector ?? {})
-    const isMissing = !daemon.status?.readyReplicas && !sound.some(({ id }) => id.startsWith(`${namespace}/`))
-    return [{ namespace, name, labels, isMissing, node: pinnedTo(daemon, nodes)[0] ?? selected }]
+    const isReady = !!daemon.status?.readyReplicas
+    return [{ namespace, name, labels, isReady, node: pinnedTo(daemon, nodes)[0] ?? selected }]
   })
+
+async function readCeph(api: Reader, nodes: Nodes): Promise<NonNullable<NodeData['ceph']>> {
+  const [clusters, pools, osds, monitors] = await Promise.all([
+    readCephClusters(api),
+    readCephPools(api),
+    readCephDaemons(api, 'ceph-osd', nodes),
+    readCephDaemons(api, 'ceph-monitor', nodes),
+  ])
+  // An OSD's Deployment outlives its machine, also once Ceph has rebuilt its copies.
+  const isSound = (namespace: string): boolean =>
+    clusters.some(
+      (one) => one.id.startsWith(`${namespace}/`) && currentStateOf(one, Date.now()).is === 'sound',
+    )
+  const hasData = (namespace: string): boolean => osds.some((osd) => osd.namespace === namespace)
+  return {
+    pools,
+    osds: osds.map((osd) => ({ ...osd, isMissing: !osd.isReady && !isSound(osd.namespace) })),
+    monitors: monitors.filter((one) => hasData(one.namespace) && !isCephCanary(one)),
+  }
 }
 
 async function readDaemons(api: Reader, nodes: Nodes): Promise<StorageDaemon[]> {

@@ -1,4 +1,5 @@
-import { isCephCanary, isCloudNativePg, isCloudNativePgPrimary, isSameCephMember } from './operators.ts'
+import { isCephCanary } from '../api/ceph.ts'
+import { isCloudNativePg, isCloudNativePgPrimary, isSameCephMember } from './operators.ts'
 import type { Volume } from './read.ts'
 import { cached, type Replica } from './replica.ts'
 import { indexBy, type Snapshot } from './snapshot.ts'

@@ -19,9 +19,6 @@ export const standbyGroupOf = ({ labels: { app } }: Replica): Replica['owner'] |
 
 export const isOsd = ({ labels: { app } }: Replica): boolean => app === 'rook-ceph-osd'
 
-/** Before Rook replaces a monitor, it finds a node with this pod, which has a monitor's labels but no vote. */
-export const isCephCanary = ({ labels }: Replica): boolean => labels['mon_canary'] === 'true'
-
 /**
  * Whether they count as one member. A daemon on a lost node has a terminating and a pending pod. Ceph keeps each copy on
  * another host, so the OSDs of one host count once.

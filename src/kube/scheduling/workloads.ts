@@ -1,11 +1,6 @@
+import { isCephCanary } from '../api/ceph.ts'
 import { smokeTestLabel } from '../smoke-test/objects.ts'
-import {
-  isCephCanary,
-  isCephNodeAgent,
-  isSameCephMember,
-  quorumGroupOf,
-  standbyGroupOf,
-} from './operators.ts'
+import { isCephNodeAgent, isSameCephMember, quorumGroupOf, standbyGroupOf } from './operators.ts'
 import { type Controller, workloadKey } from './read.ts'
 import { cached, type Replica } from './replica.ts'
 import { indexBy, type Snapshot } from './snapshot.ts'

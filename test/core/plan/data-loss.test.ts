@@ -210,11 +210,12 @@ describe('a machine', () => {
     const daemon = (name: string, host?: string) => ({
       metadata: { name },
       spec: { template: { spec: { nodeSelector: host && { [hostname]: host } } } },
+      status: { readyReplicas: 1 },
     })
 
     expect(
       await lostWith({
-        'ceph-mon': [daemon('mon-a', 'host-a'), daemon('mon-on-a-claim')],
+        'ceph-mon': [daemon('mon-a', 'host-a'), daemon('mon-on-a-claim'), daemon('mon-c', 'x')],
         'ceph-osd': [daemon('osd-0', 'b'), daemon('osd-1', 'b')],
         replicas: [{ metadata: { name: 'r-1' }, spec: { nodeID: 'c' } }],
       }),
@@ -264,6 +265,34 @@ describe('a machine', () => {
     const lost = await lostWith({ 'ceph-osd': osds, cephblockpools: [{ metadata, spec }] })
 
     expect(lost.map((text) => text.includes('CephBlockPool rook-ceph/data'))).toEqual(isLost)
+  })
+
+  test.each([
+    ['the only monitor', { b: 1 }, true],
+    ['one of two', { b: 1, x: 1 }, true],
+    ['one of three', { b: 1, x: 1, y: 1 }, false],
+    ['the one of three that is down', { b: 0, x: 1, y: 1 }, false],
+    ['one of three, while another is down', { b: 1, x: 0, y: 1 }, true],
+    ['one of three, beside a canary', { b: 1, x: 1, y: 1, canary: 0 }, false],
+  ])("Ceph's quorum without %s", async (_, ready, isLost) => {
+    const daemon = (namespace: string, host: string, readyReplicas: number) => ({
+      metadata: { namespace, name: host, labels: host === 'canary' ? { mon_canary: 'true' } : {} },
+      spec: { template: { spec: { nodeSelector: { [hostname]: host } } } },
+      status: { readyReplicas },
+    })
+    const own = Object.entries(ready).map(([host, count]) => daemon('rook-ceph', host, count))
+    const others = ['x', 'y', 'z'].map((host) => daemon('other', host, 1))
+
+    const lost = await lostWith({
+      'ceph-mon': [...own, ...others],
+      'ceph-osd': [daemon('rook-ceph', 'x', 1)],
+    })
+
+    expect(lost).toEqual([
+      '',
+      `the Ceph monitor b${isLost ? '; the quorum of the Ceph cluster in rook-ceph' : ''}`,
+      '',
+    ])
   })
 
   test.each([
