@@ -1,11 +1,13 @@
 import type { Taint } from '../api/objects.ts'
 import { tolerates } from '../drain/pods.ts'
+import { poolNeedsOf } from './ceph.ts'
 import { type Loss, nodeFilters, rejections } from './filters.ts'
+import { isOsd } from './operators.ts'
 import type { ApplicationFacts } from './read.ts'
 import type { Replica } from './replica.ts'
 import { schedulerFor } from './schedule.ts'
 import { type Snapshot, snapshotOf } from './snapshot.ts'
-import { isDns, type Workload, workloadsOf } from './workloads.ts'
+import { isDns, quorumOf, type Workload, workloadsOf } from './workloads.ts'
 
 /** What a planned drain or taint does to the applications. Pure. */
 
@@ -75,6 +77,24 @@ const applicationsIn = (snapshot: Snapshot): Workload[] =>
 
 const isCeph = ({ kind }: Workload): boolean => kind === 'CephCluster'
 
+/**
+ * Why a healthy Ceph cannot spare one of these nodes. Rook's budgets ignore what the pools need, but let only one node go
+ * at a time. While a daemon is down, the step waits instead.
+ */
+function whyCephStops(one: Workload, snapshot: Snapshot, own: readonly Replica[]): string | undefined {
+  const { pods, ready } = one
+  if (!isCeph(one) || ready.length < pods.length) return undefined
+  if (pods.some(isOsd)) {
+    const needs = poolNeedsOf(one, snapshot)
+    return own.some(({ node }) => needs?.stopsWith(new Set([node])))
+      ? 'a pool has too few copies elsewhere'
+      : undefined
+  }
+  const quorum = quorumOf(one)
+  const isNeeded = ({ node }: Replica): boolean => ready.filter((pod) => pod.node !== node).length < quorum
+  return quorum > 1 && own.some(isNeeded) ? 'the other monitors have no quorum' : undefined
+}
+
 export interface DrainEffects {
   /** Those that have no ready pod for a while. Without an obstacle, only until a pod has started elsewhere. */
   stopped: Disrupted[]
@@ -99,7 +119,9 @@ export function drainEffects(facts: ApplicationFacts, batches: readonly (readonl
       const own = one.ready.filter(({ node }) => batch.includes(node))
       if (own.length === 0) continue
       const name = nameOf(one)
-      if (one.budgets.some(({ desired }) => desired > 0)) {
+      const ofCeph = whyCephStops(one, snapshot, own)
+      if (ofCeph) stopped.set(one, { name, obstacle: ofCeph })
+      else if (one.budgets.some(({ desired }) => desired > 0)) {
         const isTight = one.budgets.some(({ desired, ready }) => ready.length <= desired)
         if (isTight) blocking.set(one, { name })
       } else if (own.length === one.ready.length) {

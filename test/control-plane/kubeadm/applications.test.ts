@@ -47,6 +47,12 @@ const volumeOn = (node: string, name: string) => ({
   },
 })
 
+const cephPool = (size: number) => ({
+  kind: 'cephblockpools',
+  metadata: { namespace: 'shop', name: 'data' },
+  spec: { replicated: { size } },
+})
+
 /** The first node is the master. */
 function clusterOf(names: string, objects: readonly { kind: string }[], unreadable = '') {
   const nodes = [...names].map((name, at) => ({
@@ -160,6 +166,18 @@ describe('a drain', () => {
       [...pods('rook-ceph-osd', 'bc'), budget('rook-ceph-osd', 2)],
       [/Ceph daemons have recovered: shop\/rook-ceph-osd$/],
     ],
+    [
+      'the only copy in a Ceph pool',
+      [...pods('rook-ceph-osd', 'bcd'), budget('rook-ceph-osd', 2), cephPool(1)],
+      [/until their node is back.*shop\/rook-ceph-osd \(a pool/],
+    ],
+    ['one of three copies in a Ceph pool', [...pods('rook-ceph-osd', 'bcd'), cephPool(3)], []],
+    [
+      'one of two Ceph monitors',
+      pods('rook-ceph-mon', 'bc'),
+      [/until their node is back.*shop\/rook-ceph-mon \(.*quorum/],
+    ],
+    ['one of three Ceph monitors', pods('rook-ceph-mon', 'bcd'), []],
     ['a budget with slack', [...pods('web', 'bb'), budget('web', 1)], []],
     ['a bare pod', pods('debug', 'b', {}, ''), [/no controller replaces: shop\/debug-0$/]],
     [
