@@ -6,6 +6,7 @@ import { checkCeph } from '../../src/operations/ceph/check.ts'
 import { cephWait, openCephGate } from '../../src/operations/ceph/gate.ts'
 import { runSteps } from '../../src/operations/run-steps.ts'
 import { cephCluster, created, osdLabels, progressing } from '../core/ceph/rook.ts'
+import reported from '../core/ceph/testdata/reported.json' with { type: 'json' }
 import { standInApi } from '../kube/smoke-test/stand-in-api.ts'
 import { declare, testOperation } from './support.ts'
 
@@ -108,6 +109,20 @@ describe('a step that takes a node down', () => {
     },
   )
 
+  test.each([
+    ['a killed host', 'PG_DEGRADED'],
+    ['a failed module', 'MGR_MODULE_ERROR'],
+  ])('names only the cause in a real report of %s, and shows the wait as failed', async (name, code) => {
+    const { rook, run, events } = await withRook()
+    rook.report = () => reported[name]
+
+    const { error } = await run([reboot('a')])
+
+    expect(error.message).toContain(code)
+    expect(error.message).not.toContain('AUTH_INSECURE')
+    expect(events.findLast((event) => event.id === 'ceph').type).toBe('step-failed')
+  })
+
   test('starts despite ordinary warnings and a reconciliation', async () => {
     const { rook, run } = await withRook()
     let atMs = 0
@@ -193,6 +208,28 @@ describe('a step that takes a node down', () => {
     )
 
     expect([done, error.code]).toEqual([['a', 'b'], 'storage-degraded'])
+  })
+
+  test.each([
+    { action: 'remove-host', where: 'a', nodes: ['a'] },
+    { action: 'replace-machine', where: 'a', machine: 'a' },
+    { action: 'set-group', where: 'a', group: { name: 'nodes', size: 2 }, removes: ['a'] },
+  ])('keeps a drained node whose disks Ceph may need to serve its data: $action', async (step) => {
+    const { rook, run, world, placeOsd } = await withRook()
+    world.nodes[0].spec = { unschedulable: true }
+    placeOsd('a', undefined)
+    const repair = { isRepair: true }
+
+    for (const codes of ['OSD_DOWN PG_DEGRADED PG_AVAILABILITY', 'error']) {
+      rook.codes = codes
+      expect(await run([step], repair)).toMatchObject({ done: [], error: { code: 'storage-degraded' } })
+      expect((await run([reboot('a')], repair)).done).toEqual(['a'])
+    }
+    rook.codes = 'OSD_DOWN PG_DEGRADED'
+    expect((await run([step], { ...repair, ...patient })).done).toEqual(['a'])
+    rook.codes = 'PG_AVAILABILITY'
+    world.nodes[0].status.conditions[0].status = 'Unknown'
+    expect((await run([step], repair)).done).toEqual(['a'])
   })
 
   test('is not held up by a cluster that is accepted, external or without OSDs', async () => {

@@ -23,6 +23,8 @@ export interface CephReport {
   health: string
   /** Each health check's message, by its code. */
   checks: Readonly<Record<string, string>>
+  /** The codes of those that are more than warnings. */
+  errors: readonly string[]
 }
 
 interface CephState {
@@ -46,14 +48,16 @@ export function stateOf({ report, reportEveryMs }: CephCluster): CephState {
   if (reportEveryMs === undefined)
     return { is: 'unknown', reason: 'healthCheck.daemonHealth.status is disabled' }
   if (!report) return { is: 'unknown', reason: 'Rook has not reported its health yet' }
-  const describe = (codes: RegExp): string =>
+  const describe = (codes: Pick<RegExp, 'test'>): string =>
     Object.entries(report.checks)
       .flatMap(([code, message]) => (codes.test(code) ? `${message.split('\n')[0]} (${code})` : []))
       .join(', ')
   const [is, codes] = statesByCode.find(([, some]) => describe(some) !== '') ?? []
   const isError = !['HEALTH_OK', 'HEALTH_WARN'].includes(report.health)
   if (is && codes && !(is === 'degraded' && isError)) return { is, reason: describe(codes) }
-  const reason = [report.health, describe(/./)].filter(Boolean).join(': ')
+  // Most clusters have several lasting warnings, which would hide an error.
+  const errors = describe({ test: (code) => report.errors.includes(code) || !!codes?.test(code) })
+  const reason = [report.health, errors || describe(/./)].filter(Boolean).join(': ')
   return { is: isError ? 'failing' : 'sound', reason }
 }
 
@@ -75,16 +79,22 @@ export interface LeavingNode {
   /** False if it has no Node. */
   isReady: boolean
   isCordoned: boolean
+  /** It does not come back, and neither do its disks. */
+  isRemoved: boolean
 }
+
+const isInService = ({ name, isReady, isCordoned }: LeavingNode, { daemons }: CephCluster): boolean =>
+  isReady && (!isCordoned || daemons.some(({ node }) => node === name))
 
 /**
  * Whether taking these nodes down could harm it. A node that is down or drained already may be the reason why it is
- * degraded, and the step is what brings that node back. Without OSDs, it has no data and is never healthy.
+ * degraded, and the step is what brings that node back. But a drained node's disks may have the last copies, if another
+ * has failed since. Without OSDs, it has no data and is never healthy.
  */
-export function isAffected({ isExternal, daemons }: CephCluster, nodes: readonly LeavingNode[]): boolean {
-  const isInService = ({ name, isReady, isCordoned }: LeavingNode): boolean =>
-    isReady && (!isCordoned || daemons.some(({ node }) => node === name))
-  return !isExternal && daemons.some(({ kind }) => kind === 'osd') && nodes.some(isInService)
+export function isAffected(cluster: CephCluster, nodes: readonly LeavingNode[]): boolean {
+  const matters = (node: LeavingNode): boolean =>
+    isInService(node, cluster) || (node.isReady && node.isRemoved)
+  return !cluster.isExternal && cluster.daemons.some(({ kind }) => kind === 'osd') && nodes.some(matters)
 }
 
 export interface CephObstacle {
@@ -112,6 +122,8 @@ export function obstacleTo(
   const { is, reason } = stateOf(cluster)
   const described = `${is === 'unknown' ? `the state of ${id}` : id} is ${is}: ${reason}`
   if (reportEveryMs === undefined) return { reason: described, finalRemedy: 'Enable it' }
-  if (is !== 'sound') return { reason: described }
+  // Degraded data is still served, so it does not depend on nodes that are drained already.
+  const isSpared = is === 'degraded' && !nodes.some((node) => isInService(node, cluster))
+  if (is !== 'sound' && !isSpared) return { reason: described }
   return report?.atMs === outdatedAtMs ? { reason: `Rook has yet to report on ${id} again` } : undefined
 }

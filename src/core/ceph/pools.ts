@@ -1,4 +1,4 @@
-/** What Ceph's pools tolerate, given where the OSDs are. Pure. */
+/** What Ceph's pools and monitors tolerate, given where the daemons are. Pure. */
 
 export interface CephPool {
   namespace: string
@@ -22,6 +22,8 @@ export interface Osd {
   node: string
   /** Rook's labels, which have its device class and CRUSH location. */
   labels: Readonly<Record<string, string>>
+  /** It is down, and Ceph may not have rebuilt its copies. */
+  isMissing?: boolean
 }
 
 const domainOf = ({ failureDomain }: CephPool, { name, node, labels }: Osd): string =>
@@ -41,9 +43,9 @@ export function copiesOn(pool: CephPool, osds: readonly Osd[]): number {
   )
 }
 
-/** The fewest copies of one object that remain without the OSDs of these nodes. */
+/** The fewest copies of one object that remain without the OSDs of these nodes, and those that are missing. */
 function copiesWithout(pool: CephPool, osds: readonly Osd[], lost: ReadonlySet<string>): number {
-  const gone = osds.filter(({ node }) => lost.has(node))
+  const gone = osds.filter(({ node, isMissing }) => isMissing || lost.has(node))
   return copiesOn(pool, osds) - copiesOn(pool, gone)
 }
 
@@ -55,3 +57,16 @@ export const poolStopsWith = (pool: CephPool, osds: readonly Osd[], lost: Readon
 export const losesDataWith = (pool: CephPool, osds: readonly Osd[], node: string): boolean =>
   osds.some((osd) => osd.node === node && copiesOn(pool, [osd]) > 0) &&
   copiesWithout(pool, osds, new Set([node])) < pool.minToSurvive
+
+export interface Monitor {
+  namespace: string
+  node: string
+  isReady: boolean
+}
+
+/** The namespaces of the Ceph clusters whose other monitors are too few to agree on replacing this node's. */
+export const quorumsLostWith = (monitors: readonly Monitor[], node: string): string[] =>
+  [...Map.groupBy(monitors, ({ namespace }) => namespace)].flatMap(([namespace, own]) => {
+    const left = own.filter((one) => one.isReady && one.node !== node)
+    return own.some((one) => one.node === node) && left.length <= own.length / 2 ? namespace : []
+  })

@@ -11,6 +11,10 @@ type Reader = Pick<KubeApi, 'each'>
 export const rookGroup = 'ceph.rook.io'
 export const poolResources = ['cephblockpools', 'cephfilesystems', 'cephobjectstores'] as const
 
+/** Before Rook replaces a monitor, it finds a node with this pod, which has a monitor's labels but no vote. */
+export const isCephCanary = ({ labels }: { labels: Readonly<Record<string, string>> }): boolean =>
+  labels['mon_canary'] === 'true'
+
 /** Empty if Rook is not installed. */
 const listOfRook = <T, Kept>(api: Reader, resource: string, keep: (object: T) => Kept[]): Promise<Kept[]> =>
   collect(api, `/apis/${rookGroup}/v1/${resource}`, keep).catch((error: unknown) => {
@@ -28,7 +32,11 @@ interface ClusterObject extends KubeObject {
     phase?: string
     message?: string
     conditions?: { type?: string; status?: string }[]
-    ceph?: { health?: string; lastChecked?: string; details?: Record<string, { message?: string }> }
+    ceph?: {
+      health?: string
+      lastChecked?: string
+      details?: Record<string, { message?: string; severity?: string }>
+    }
   }
 }
 
@@ -67,13 +75,14 @@ function clusterOf(object: ClusterObject, daemons: CephCluster['daemons']): Ceph
   const checks = Object.fromEntries(
     Object.entries(details).map(([code, { message = '' }]) => [code, message]),
   )
+  const errors = Object.keys(details).filter((code) => details[code]?.severity === 'HEALTH_ERR')
   return {
     id: `${metadata?.namespace}/CephCluster/${metadata?.name}`,
     isExternal: spec?.external?.enable ?? false,
     managesBudgets: spec?.disruptionManagement?.managePodBudgets ?? false,
     setupProblem: setupProblemOf(object),
     reportEveryMs: disabled ? undefined : durationMs(interval) || defaultReportEveryMs,
-    report: health && Number.isFinite(atMs) ? { atMs, health, checks } : undefined,
+    report: health && Number.isFinite(atMs) ? { atMs, health, checks, errors } : undefined,
     daemons,
   }
 }

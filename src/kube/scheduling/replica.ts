@@ -54,7 +54,10 @@ const quorumImage =
   /(^|\/)([\w-]*(etcd|zookeeper|galera|mongo(db)?|rabbitmq)|percona-xtradb-cluster|mongodb-(\w+-server|sharded))([:@]|$)/
 const galeraPort = 4567
 
-function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
+/** These pods of Rook keep their state in Ceph or in the API. Their volumes hold only logs, sockets and generated files. */
+const isStatelessInCeph = ({ app = '' }: Labels): boolean => /^rook-ceph-(operator|mgr|mds|rgw)$/.test(app)
+
+function rulesOf(spec: Partial<PodSpec>, isPinned: boolean, isStateless: boolean) {
   const sidecars = spec.initContainers?.filter(({ restartPolicy }) => restartPolicy === 'Always') ?? []
   const containers = [...(spec.containers ?? []), ...sidecars]
   const mounts = containers.flatMap(({ volumeMounts }) => volumeMounts ?? [])
@@ -63,7 +66,7 @@ function rulesOf(spec: Partial<PodSpec>, isPinned: boolean) {
     return own.length > 0 && own.every(({ readOnly }) => readOnly)
   }
   const writes = (...types: string[]) =>
-    !!spec.volumes?.some((one) => types.some((type) => type in one) && !isReadOnly(one.name))
+    !isStateless && !!spec.volumes?.some((one) => types.some((type) => type in one) && !isReadOnly(one.name))
   return {
     requests: requestsOf(spec),
     limits: requestsOf(spec, 'limits'),
@@ -148,6 +151,6 @@ export function replicaOf(pod: Pod, shared: Map<string, unknown>): Replica {
     isTerminating: !!metadata?.deletionTimestamp,
     accepts: metadata?.annotations?.[acceptAnnotation],
     claims: share(claimsOf(pod)),
-    rules: share(rulesOf(spec ?? {}, isPinned)),
+    rules: share(rulesOf(spec ?? {}, isPinned, isStatelessInCeph(metadata?.labels ?? {}))),
   }
 }

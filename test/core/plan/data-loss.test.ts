@@ -4,7 +4,7 @@ import { dataLoss, describeLoss, preventsRepair } from '../../../src/core/plan/d
 import { KubeApiError } from '../../../src/kube/api/api.ts'
 import { kubeApiError } from '../../../src/kube/api/api-transport.ts'
 import { readNodeData } from '../../../src/kube/api/node-data.ts'
-import { osdLabels, replicated } from '../ceph/rook.ts'
+import { cephCluster, osdLabels, replicated } from '../ceph/rook.ts'
 
 const hostname = 'kubernetes.io/hostname'
 const nodes = [
@@ -210,11 +210,12 @@ describe('a machine', () => {
     const daemon = (name: string, host?: string) => ({
       metadata: { name },
       spec: { template: { spec: { nodeSelector: host && { [hostname]: host } } } },
+      status: { readyReplicas: 1 },
     })
 
     expect(
       await lostWith({
-        'ceph-mon': [daemon('mon-a', 'host-a'), daemon('mon-on-a-claim')],
+        'ceph-mon': [daemon('mon-a', 'host-a'), daemon('mon-on-a-claim'), daemon('mon-c', 'x')],
         'ceph-osd': [daemon('osd-0', 'b'), daemon('osd-1', 'b')],
         replicas: [{ metadata: { name: 'r-1' }, spec: { nodeID: 'c' } }],
       }),
@@ -258,11 +259,61 @@ describe('a machine', () => {
     const osds = ['host-a', 'b', 'b', 'c'].map((host, at) => ({
       metadata: { ...metadata, name: `osd-${at}`, labels: osdLabels(host, host === 'c' ? 'hdd' : 'ssd') },
       spec: { template: { spec: { nodeSelector: { [hostname]: host } } } },
+      status: { readyReplicas: 1 },
     }))
 
     const lost = await lostWith({ 'ceph-osd': osds, cephblockpools: [{ metadata, spec }] })
 
     expect(lost.map((text) => text.includes('CephBlockPool rook-ceph/data'))).toEqual(isLost)
+  })
+
+  test.each([
+    ['the only monitor', { b: 1 }, true],
+    ['one of two', { b: 1, x: 1 }, true],
+    ['one of three', { b: 1, x: 1, y: 1 }, false],
+    ['the one of three that is down', { b: 0, x: 1, y: 1 }, false],
+    ['one of three, while another is down', { b: 1, x: 0, y: 1 }, true],
+    ['one of three, beside a canary', { b: 1, x: 1, y: 1, canary: 0 }, false],
+  ])("Ceph's quorum without %s", async (_, ready, isLost) => {
+    const daemon = (namespace: string, host: string, readyReplicas: number) => ({
+      metadata: { namespace, name: host, labels: host === 'canary' ? { mon_canary: 'true' } : {} },
+      spec: { template: { spec: { nodeSelector: { [hostname]: host } } } },
+      status: { readyReplicas },
+    })
+    const own = Object.entries(ready).map(([host, count]) => daemon('rook-ceph', host, count))
+    const others = ['x', 'y', 'z'].map((host) => daemon('other', host, 1))
+
+    const lost = await lostWith({
+      'ceph-mon': [...own, ...others],
+      'ceph-osd': [daemon('rook-ceph', 'x', 1)],
+    })
+
+    expect(lost).toEqual([
+      '',
+      `the Ceph monitor b${isLost ? '; the quorum of the Ceph cluster in rook-ceph' : ''}`,
+      '',
+    ])
+  })
+
+  test.each([
+    ['three replicas, one host down', replicated(3), ['x'], 'PG_DEGRADED', false],
+    ['three replicas, two hosts down', replicated(3), ['x', 'y'], 'PG_AVAILABILITY', true],
+    ['two replicas, one host down', replicated(2), ['x'], 'PG_DEGRADED', true],
+    ['chunks, one host down', coded(1, 'host'), ['x'], 'PG_DEGRADED', true],
+    ['two replicas, and no answer from Ceph', replicated(2), ['x'], 'error', true],
+    ['two replicas that Ceph has rebuilt', replicated(2), ['x'], '', false],
+  ])('an OSD that is down is no copy: %s', async (_, spec, down, codes, isLost) => {
+    const metadata = { namespace: 'rook-ceph', name: 'data' }
+    const osds = ['b', 'x', 'y'].map((host) => ({
+      metadata: { ...metadata, name: `osd-${host}`, labels: osdLabels(host) },
+      spec: { template: { spec: { nodeSelector: { [hostname]: host } } } },
+      status: down.includes(host) ? {} : { readyReplicas: 1 },
+    }))
+    const cephclusters = [cephCluster(codes)]
+
+    const lost = await lostWith({ 'ceph-osd': osds, cephblockpools: [{ metadata, spec }], cephclusters })
+
+    expect(lost.map((text) => text.includes('CephBlockPool rook-ceph/data'))).toEqual([false, isLost, false])
   })
 
   test.each(['nodes', 'persistentvolumes', 'persistentvolumeclaims', 'pods', 'ceph-mon', 'replicas'])(
