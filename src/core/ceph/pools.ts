@@ -53,10 +53,22 @@ function copiesWithout(pool: CephPool, osds: readonly Osd[], lost: ReadonlySet<s
 export const poolStopsWith = (pool: CephPool, osds: readonly Osd[], lost: ReadonlySet<string>): boolean =>
   copiesOn(pool, osds) >= pool.minToServe && copiesWithout(pool, osds, lost) < pool.minToServe
 
-/** Whether the other nodes may lack the copies from which Ceph rebuilds this node's. */
-export const losesDataWith = (pool: CephPool, osds: readonly Osd[], node: string): boolean =>
-  osds.some((osd) => osd.node === node && copiesOn(pool, [osd]) > 0) &&
-  copiesWithout(pool, osds, new Set([node])) < pool.minToSurvive
+/**
+ * Whether the other nodes may lack the copies from which Ceph rebuilds this node's, or the room for them.
+ * @param leaving all nodes that go without a replacement
+ */
+export function losesDataWith(
+  pool: CephPool,
+  osds: readonly Osd[],
+  node: string,
+  leaving: readonly string[] = [],
+): boolean {
+  const staying = leaving.includes(node) ? osds.filter((osd) => !leaving.includes(osd.node)) : osds
+  return (
+    osds.some((osd) => osd.node === node && copiesOn(pool, [osd]) > 0) &&
+    Math.min(copiesWithout(pool, osds, new Set([node])), copiesOn(pool, staying)) < pool.minToSurvive
+  )
+}
 
 export interface Monitor {
   namespace: string

@@ -13,6 +13,8 @@ interface MachineTermination {
   }
   group: Pick<InstanceGroupSpec['spec'], 'rawDisks' | 'repair'> | undefined
   data: NodeData | Unknown
+  /** The machines that the same plan terminates without a replacement. */
+  leaving?: readonly string[]
   /** From `readOwnedClaims`. Agents omit it, because an owner's API may depend on the machine that they repair. */
   claims?: readonly OwnedClaim[] | Unknown
 }
@@ -96,7 +98,7 @@ export const describeLoss = (losses: readonly Loss[]): string =>
 const lossesOf = (kind: Loss['kind'], names: readonly string[]): Loss[] =>
   names.map((name) => ({ kind, name }))
 
-function withMachine({ machine, group, data, claims = [] }: MachineTermination): Loss[] {
+function withMachine({ machine, group, data, leaving = [], claims = [] }: MachineTermination): Loss[] {
   // A machine keeps the disks that it was created with.
   const disks = (machine.userData?.settings ?? group)?.rawDisks ?? []
   const goes = (owner: NamedObject): boolean =>
@@ -106,7 +108,11 @@ function withMachine({ machine, group, data, claims = [] }: MachineTermination):
     ...(group?.repair?.replace === false ? [{ kind: 'protected' } as const] : []),
     ...('unknown' in data
       ? lossesOf('unknown', [data.unknown])
-      : [...onNode(machine.id, data), ...ownedBy(data.claims ?? [], goes), ...ownedBy(claims, goes)]),
+      : [
+          ...onNode(machine.id, data, leaving),
+          ...ownedBy(data.claims ?? [], goes),
+          ...ownedBy(claims, goes),
+        ]),
   ]
 }
 
@@ -130,7 +136,11 @@ const byDraining = ({ drained, claims }: Drain): Loss[] =>
       ),
   )
 
-function onNode(node: string, { volumes, daemons, pods, ceph }: NodeData): Loss[] {
+function onNode(
+  node: string,
+  { volumes, daemons, pods, ceph }: NodeData,
+  leaving: readonly string[],
+): Loss[] {
   const own = pods.filter((pod) => pod.node === node)
   const mounted = own.flatMap(({ claims }) => claims)
   const claims = volumes.flatMap((volume): Loss[] => {
@@ -144,7 +154,7 @@ function onNode(node: string, { volumes, daemons, pods, ceph }: NodeData): Loss[
     if (!owners.includes('DaemonSet') && !owners.includes('Node')) return lossesOf('host-path', paths)
     return isNodeAgent(name.split('/')[0], spec) ? [] : lossesOf('daemon-path', paths)
   })
-  const pools = ceph?.pools.filter((pool) => losesDataWith(pool, ceph.osds, node)) ?? []
+  const pools = ceph?.pools.filter((pool) => losesDataWith(pool, ceph.osds, node, leaving)) ?? []
   return [
     ...claims,
     ...daemons.filter((one) => one.node === node).map(({ kind, name }) => ({ kind, name })),

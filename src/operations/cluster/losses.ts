@@ -38,12 +38,16 @@ export async function hasRun({ store }: Pick<Operation, 'store'>, cluster: strin
   )
 }
 
-/** What terminating each machine would delete. */
+/**
+ * What terminating each machine would delete.
+ * @param leaving those of them that get no replacement
+ */
 export async function findLosses(
   operation: Pick<Operation, 'store'>,
   cluster: Cluster,
   machines: readonly RemovedMachine[],
   groups: readonly InstanceGroupSpec[] = cluster.declaration.groups,
+  leaving: readonly string[] = [],
 ): Promise<Losses> {
   if (machines.length === 0) return new Map()
   const ids = machines.map(({ id }) => id)
@@ -60,7 +64,7 @@ export async function findLosses(
   return new Map(
     machines.map((machine) => {
       const group = groups.find(({ metadata }) => metadata.name === machine.group)?.spec
-      return [machine.id, dataLoss({ machine, group, ...stored })]
+      return [machine.id, dataLoss({ machine, group, leaving, ...stored })]
     }),
   )
 }

@@ -104,10 +104,12 @@ export async function planCluster(
   const groups = [...declaration.groups, ...(former ?? stored).groups]
   // Once such a master has been replaced, the later steps check their machines themselves.
   const isDeferred = machinesThatBlockChecks(health).some((id) => replaced.has(id))
+  const renewed = steps.flatMap((step) => (step.action === 'replace-machine' ? step.machine : []))
+  const leaving = terminated.flatMap(({ id }) => (renewed.includes(id) ? [] : id))
   const losses = stepsOnly
     ? []
     : lossProblems(
-        await findLosses(operation, declared, terminated, groups),
+        await findLosses(operation, declared, terminated, groups, leaving),
         (loss) => isDeferred && isUnknown(loss),
       )
   // The machines' health decides which of them go, and which can be checked.
