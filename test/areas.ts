@@ -24,7 +24,6 @@ const listed: Record<string, Area> = {
   'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
   'lived-in': { folders: ['joining'] },
   repair: { folders: ['replacing'] },
-  rook: { minutes: 35 },
 }
 
 const adopted = Object.values(listed).flatMap(({ folders = [] }) => folders)
