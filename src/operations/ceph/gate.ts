@@ -15,8 +15,8 @@ import { withAdminApi } from '../access/admin-entry.ts'
 import { acceptsOutageOf, type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 
 export const cephWait = {
-  /** Ceph takes up to 20 seconds to notice that an OSD is gone, so an earlier report may not show the last step. */
-  settleMs: 30_000,
+  /** Ceph takes about 30 seconds to notice that an OSD is gone, so an earlier report may not show the last step. */
+  settleMs: 45_000,
   everyMs: 2_000,
   /** Rook reports once a minute, so even a healthy cluster would miss a much shorter limit. */
   minTimeoutMs: 3 * 60_000,
