@@ -233,14 +233,10 @@ describe.runIf(usesRealImages)('Rook on hosts', { timeout: 25 * minutes }, () =>
     expect(await actualStops(others)).toEqual({ mon: others, osd: others })
     expect(await predictedStops()).toEqual({ mon: others, osd: others })
     const removal = await start('host', 'reset', others[0], '--yes')
-    expect
-      .soft(removal)
-      .toMatchObject({
-        code: 2,
-        said: expect.stringMatching(
-          /quorum of the Ceph cluster in rook-ceph.*CephBlockPool rook-ceph\/coded/,
-        ),
-      })
+    expect.soft(removal).toMatchObject({
+      code: 2,
+      said: expect.stringMatching(/quorum of the Ceph cluster in rook-ceph.*CephBlockPool rook-ceph\/coded/),
+    })
     await ceph.writeObjects(10)
     await ceph.expectAllObjects()
 
