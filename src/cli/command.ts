@@ -74,10 +74,6 @@ export class CliCommand extends Command {
     action: (options: Options, ...words: Words) => unknown,
   ): this {
     return this.action(async () => {
-      this.cli.command = levelsOf(this)
-        .slice(1)
-        .map((level) => level.name())
-        .join(' ')
       await action(optionsOf(this) as Options, ...(this.processedArgs as Words))
     })
   }

@@ -47,8 +47,6 @@ export interface Cli {
   readonly colours: Colours
   /** The exit code if nothing throws. */
   exitCode: number
-  /** The running command, such as `host convert`. Suggested commands keep the spelling that the user chose. */
-  command: string
   /** Undefined until a command runs, so that the help's examples stay as they are. */
   target?: Target | undefined
   /** Makes the commands in a text address the same cluster and store. `io` and `printResult` do this already. */
@@ -106,7 +104,6 @@ export function createCli(given: Io): Cli {
     data: given.out,
     colours: coloursFor(io),
     exitCode: 0,
-    command: '',
     addressed: address,
     hasReadPipe: false,
     home() {

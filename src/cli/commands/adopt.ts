@@ -78,7 +78,7 @@ export function registerAdopt(parent: CliCommand, cli: Cli): void {
           if (!(error instanceof WrongUserError)) throw error
           const words = argumentsFor(`${error.user}@${address}`, options)
           throw new HoldfastError('host-login-failed', error.message, {
-            remedy: `Run \`holdfast ${cli.command} ${words}\`.`,
+            remedy: `Run \`holdfast host adopt ${words}\`.`,
           })
         }),
       )

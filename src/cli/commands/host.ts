@@ -121,7 +121,7 @@ function registerConvert(host: CliCommand, cli: Cli): void {
       if (options.undo)
         return planOrChange(cli, options, {
           cluster,
-          command: `${cli.command} ${cluster} --undo`,
+          command: `host convert ${cluster} --undo`,
           run: (operation, name, _change, how) => undoConversion(operation, name, how),
         })
       const masters = options.masters?.split(',').filter(Boolean)
@@ -140,7 +140,7 @@ function registerConvert(host: CliCommand, cli: Cli): void {
       const balancer = options.balancer === undefined ? undefined : parseBalancer(options.balancer)
       await planOrChange(cli, options, {
         cluster,
-        command: `${cli.command} ${cluster}${flagWords({ masters: masters?.join(','), spares: options.spares, balancer: options.balancer, taint: options.taint, 'no-taint': options.taint === false })}`,
+        command: `host convert ${cluster}${flagWords({ masters: masters?.join(','), spares: options.spares, balancer: options.balancer, taint: options.taint, 'no-taint': options.taint === false })}`,
         run: (operation, name, change, how) =>
           convertCluster(operation, name, change, { ...how, choosesRoles, taints: options.taint }),
         change: (declaration) => {

@@ -170,7 +170,7 @@ export function registerFleetUpgrade(fleet: CliCommand, cli: Cli): void {
         cli,
         upgrade,
         options,
-        `${cli.command} ${name} --kubernetes-version ${version}${flags} --yes`,
+        `fleet upgrade ${name} --kubernetes-version ${version}${flags} --yes`,
       )
     })
 }
