@@ -1,3 +1,5 @@
+import { hasQuorum } from '../quorum/majority.ts'
+
 /** What Ceph's pools and monitors tolerate, given where the daemons are. Pure. */
 
 export interface CephPool {
@@ -80,5 +82,5 @@ export interface Monitor {
 export const quorumsLostWith = (monitors: readonly Monitor[], node: string): string[] =>
   [...Map.groupBy(monitors, ({ namespace }) => namespace)].flatMap(([namespace, own]) => {
     const left = own.filter((one) => one.isReady && one.node !== node)
-    return own.some((one) => one.node === node) && left.length <= own.length / 2 ? namespace : []
+    return own.some((one) => one.node === node) && !hasQuorum(own.length, left.length) ? namespace : []
   })

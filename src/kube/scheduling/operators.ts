@@ -13,7 +13,7 @@ export function quorumGroupOf({ labels }: Replica): Replica['owner'] | undefined
   return isController === 'true' ? { kind: 'Kafka', name: `${kafka}-controllers` } : undefined
 }
 
-/** Pods of which one is enough, although they have several owners. A standby takes over from Ceph's active manager. */
+/** Each Ceph manager has its own Deployment, but they are one application: a standby takes over from the active one. */
 export const standbyGroupOf = ({ labels: { app } }: Replica): Replica['owner'] | undefined =>
   app === 'rook-ceph-mgr' ? { kind: 'CephCluster', name: app } : undefined
 
