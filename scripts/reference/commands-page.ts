@@ -22,7 +22,7 @@ also specify the cluster there. If you have only one cluster, you can omit the n
 - \`--name\` is the same as \`--cluster\`, as in kops.
 - \`--state URL\` selects the state store: a directory (\`file:///some/path\`) or a bucket (\`s3://bucket/prefix\`).
 - \`-o table|json|yaml\` selects the output format of [every command that lists or checks something](json.md). With \`-o json\`, errors are JSON too.
-- Durations look like \`90s\`, \`2m30s\` or \`1h\`.
+- Durations look like \`90s\`, \`2m30s\`, \`1h\` or \`3d\`.
 
 Results go to standard output. Progress, notes and errors go to standard error. Without a terminal, the start and end of each step are printed
 immediately, and its progress at most every ten seconds. Ctrl-C stops after the current step; rerun the command to resume.

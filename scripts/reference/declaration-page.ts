@@ -35,7 +35,7 @@ Running \`create\` again replaces a spec that was never edited or applied.
 
 Your editor can autocomplete these files with the JSON Schemas in [schema](../schema).
 
-Once a cluster exists, you cannot change its name, \`cloud\`, \`networking\`, \`egress\`, \`topology\`, \`aws.vpc\` or
+Once a cluster exists, you cannot change its name, \`cloud\`, \`networking\` (except \`loadBalancerCidr\`), \`egress\`, \`topology\`, \`aws.vpc\` or
 \`api.port\`. Running machines keep their other settings until [\`rolling-update\`](../upgrading.md#replace-machines) replaces them.
 
 ## Files

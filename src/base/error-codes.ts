@@ -67,7 +67,7 @@ export const errorCodes = {
     'checks-not-passed': [notReady, '`validate --wait` timed out'],
     'cluster-incomplete': [
       notReady,
-      'a replacement stopped because a new machine is unhealthy or etcd would lose quorum, or `host reboot` stopped because another host is down',
+      'a replacement stopped because a new machine is unhealthy or etcd would lose quorum, `host reboot` stopped because another host is down, or a restore could not finish after it had put the data in place',
     ],
     'storage-degraded': [
       notReady,
@@ -96,7 +96,7 @@ export const errorCodes = {
     'host-command-failed': 'a command on a machine failed',
     'cluster-not-supported': [
       badInput,
-      'Holdfast cannot manage this cluster; only kubeadm clusters can be adopted',
+      'the command does not support this cluster, for example because it was not built with kubeadm or has [external etcd](external-etcd.md)',
     ],
     'not-on-hosts': [
       badInput,
