@@ -70,7 +70,7 @@ export function clusterWithDefaults(
       zones: spec.zones ?? (spec.hosts ? [hostsZone] : [...zones]),
       topology: spec.topology ?? 'private',
       networking: {
-        kind: 'vxlan',
+        kind: present?.networking.kind ?? 'vxlan',
         podCidr: present?.networking.podCidr ?? freeRange(podCidrs, others),
         serviceCidr: present?.networking.serviceCidr ?? freeRange(serviceCidrs, others),
         clusterDomain: (spec.hosts && present?.networking.clusterDomain) ?? 'cluster.local',
@@ -111,7 +111,8 @@ export function clusterWithDefaults(
 const hadCharts = (present: ClusterSpec['spec'], next: NonNullable<ClusterInput['spec']>): boolean =>
   present.charts !== undefined ||
   (present.addons.rook === true && !next.addons?.rook) ||
-  (isNetworkPreset(present.networking.kind) && next.networking?.kind !== present.networking.kind)
+  (isNetworkPreset(present.networking.kind) &&
+    ![undefined, present.networking.kind].includes(next.networking?.kind))
 
 /** Returns the group with a default for every missing field, except seats, which `assignSeats` assigns. */
 export function groupWithDefaults(input: InstanceGroupInput): InstanceGroupSpec {

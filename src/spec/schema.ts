@@ -118,7 +118,7 @@ export const clusterSchema = z
               .enum(NETWORKING_KINDS)
               .meta({
                 description:
-                  'vxlan works everywhere; routed needs one layer-2 network; cni: bring your own. The others are [presets](charts.md#presets).',
+                  'vxlan works everywhere; routed needs one layer-2 network; cni: bring your own. The others are [presets](charts.md#presets). If omitted, the stored kind is kept.',
                 default: 'vxlan',
               })
               .optional(),

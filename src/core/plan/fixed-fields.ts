@@ -1,5 +1,4 @@
 import { error, type Problem, warning } from '../../base/errors.ts'
-import { isNetworkPreset } from '../../spec/networking.ts'
 import { type ClusterSpec, type EtcdName, type EtcdSpec, topologyOf } from '../../spec/types.ts'
 
 /** Fields that cannot change in a running cluster, each with the reason. */
@@ -53,13 +52,12 @@ export const fixedFieldProblems = (before: ClusterSpec, after: ClusterSpec): Pro
     )
 
 /**
- * The fixed fields that are checked on existing hosts too. A preset would be installed alongside the current pod
- * network, or removed from under running pods. The agents would use addresses that Kubernetes does not. Pure.
+ * The fixed fields that are checked on existing hosts too. A pod network would be installed alongside the
+ * current one, or removed from under running pods. The agents would use addresses that Kubernetes does not. Pure.
  */
 export function fixedNetworkProblems(before: ClusterSpec, after: ClusterSpec): Problem[] {
-  const hasPreset = [before, after].some(({ spec }) => isNetworkPreset(spec.networking.kind))
   const onHosts = ['networking.podCidr', 'networking.serviceCidr', 'networking.clusterDomain', 'api.port']
-  const fields = [...(hasPreset ? ['networking.kind'] : []), ...(before.spec.hosts ? onHosts : [])]
+  const fields = ['networking.kind', ...(before.spec.hosts ? onHosts : [])]
   return fixedFieldProblems(before, after).filter(({ path }) => fields.some((field) => path.endsWith(field)))
 }
 

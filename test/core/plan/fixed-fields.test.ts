@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Inventory } from '../../../src/core/inventory.ts'
 import { applyProblems } from '../../../src/core/plan/apply-problems.ts'
-import { fixedFieldProblems } from '../../../src/core/plan/fixed-fields.ts'
+import { fixedFieldProblems, fixedNetworkProblems } from '../../../src/core/plan/fixed-fields.ts'
 import { clusterWithDefaults } from '../../../src/spec/defaults.ts'
 import { masterGroups } from '../../../src/spec/master-groups.ts'
 import type { ClusterSpec, Declaration } from '../../../src/spec/types.ts'
@@ -126,4 +126,23 @@ test.each<[string, Declaration, Partial<Inventory>, string[]]>([
   const problems = applyProblems(wanted, { ...nothing(), ...observed })
 
   expect(problems.map(({ severity, path, message }) => `${severity} ${path}: ${message}`)).toEqual(messages)
+})
+
+test('the pod network of existing hosts cannot change, and a file that omits it keeps it', () => {
+  const onHosts = (kind?: string, present?: ClusterSpec['spec']) =>
+    clusterWithDefaults(
+      {
+        apiVersion: 'holdfast.dev/v1',
+        kind: 'Cluster',
+        metadata: { name: 'x' },
+        spec: { cloud: 'hosts', hosts: {}, networking: { kind } },
+      },
+      { present },
+    )
+  const stored = onHosts('cni')
+
+  expect(onHosts(undefined, stored.spec).spec.networking.kind).toBe('cni')
+  expect(fixedNetworkProblems(stored, onHosts('vxlan', stored.spec))).toMatchObject([
+    { path: 'cluster.spec.networking.kind' },
+  ])
 })
