@@ -29,7 +29,6 @@ const debianCertificates: HostPackage = {
   reason: 'verifies the official download sites',
 }
 
-/** HAProxy is omitted because installing its package starts a service. It runs from a copy of the machine root. */
 export const hostPackages: readonly HostPackage[] = [
   { tool: 'systemd-nspawn', package: 'systemd-container', reason: 'runs the machines' },
   { tool: 'mmdebstrap', package: 'mmdebstrap', reason: 'builds the machine root', makesAssets: true },

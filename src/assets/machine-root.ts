@@ -10,14 +10,12 @@ import type { Recipe } from './recipe.ts'
 
 const suite = 'bookworm'
 
-/** Includes HAProxy because the load balancer runs from a copy of this root, never from the host. */
 export const machinePackages: readonly string[] = [
   'ca-certificates',
   'conntrack',
   'dbus',
   'e2fsprogs',
   'ethtool',
-  'haproxy',
   'iproute2',
   'iptables',
   'kmod',
@@ -48,7 +46,6 @@ const masked = [
   'fstrim.timer',
   'getty.target',
   'getty@.service',
-  'haproxy.service',
   'logrotate.timer',
   'nftables.service',
   'serial-getty@.service',

@@ -58,7 +58,7 @@ for file in $(grep -ls Acquire:: /etc/apt/apt.conf.d/*); do cp "$file" root/tmp/
 mount --bind root/tmp/apt.conf.d root/etc/apt/apt.conf.d
 chroot root apt-get -q update
 chroot root apt-get -qy install --no-install-recommends cloud-init curl openssh-server
-chroot root apt-get -qy purge conntrack ethtool haproxy iptables nftables
+chroot root apt-get -qy purge conntrack ethtool iptables nftables
 # cloud-init uses tokens for the metadata service only where the hypervisor is EC2's, and a container has none.
 sed -i s,/sys/hypervisor/uuid,/etc/hypervisor-uuid, root/usr/lib/python3/dist-packages/cloudinit/sources/DataSourceEc2.py
 `

@@ -184,7 +184,7 @@ describe('the balancer before machines', () => {
     const endpoint = { address: cluster.network?.gateway ?? '', port: 6443 }
     cluster.endpoint = endpoint
     const targets = machines.map(({ id, address }) => ({ name: id, address }))
-    await ensureBalancer(home, cluster, targets, { machineRoot: assets.machineRoot })
+    await ensureBalancer(home, cluster, targets)
     const state = async () =>
       (await balancerState(home, cluster))?.servers.filter((each) => each.state === 'up').length
     expect(await until(async () => (await state()) === 3, { timeoutMs: 10_000, everyMs: 20 })).toBe(true)

@@ -35,13 +35,13 @@ export const newerNftRecipe = (arch: Architecture): Recipe =>
     arch,
   )
 
-/** The load balancer for existing hosts, which may not have HAProxy installed. */
+/** Every load balancer. Debian 12's HAProxy spins on rejected connections; see docs/contributing/pitfalls.md. */
 export const haproxyRecipe = (arch: Architecture): Recipe =>
   binariesRecipe(
     {
       name: 'haproxy',
       title: 'HAProxy',
-      suite: 'bookworm',
+      suite: 'trixie',
       packages: ['haproxy'],
       programs: ['/usr/sbin/haproxy'],
     },

@@ -1,52 +1,48 @@
-import { execFileSync } from 'node:child_process'
-import { appendFile, copyFile, mkdir, readFile, rename, stat, symlink, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import { describe, expect, test } from 'vitest'
-import { ensureMinimalRoot, libraries } from '../../../src/kube/balancer/haproxy-root.ts'
+import { existsSync } from 'node:fs'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { architecture } from '../../../src/assets/architecture.ts'
+import { assetHome } from '../../../src/assets/cache.ts'
+import { haproxyRecipe } from '../../../src/assets/debian/catalog.ts'
+import { assetId } from '../../../src/assets/recipe.ts'
+import { ensureHaproxyRoot, haproxyBinary } from '../../../src/clouds/local/network/haproxy-root.ts'
 import { scratch } from '../../assets/scratch.ts'
 
-const program = '/usr/bin/readlink'
-
-/**
- * A root like Debian's, whose loader is an absolute link. The same link exists on the host, where it leads to another
- * file: this root's loader has a few more bytes.
- */
-async function otherSystem(): Promise<{ root: string; loader: string; ownLoader: Buffer }> {
-  const root = join(await scratch(), 'system')
-  await ensureMinimalRoot(root, '/', [program, '/bin/sh'])
-  const listing = execFileSync('ldd', [program], { encoding: 'utf8' })
-  await writeFile(join(root, 'usr/bin/ldd'), `#!/bin/sh\necho '${listing}'\n`, { mode: 0o755 })
-  const loader = libraries(listing).find((path) => path.includes('/ld-')) ?? ''
-  const real = join(await scratch(), 'loader')
-  await copyFile(loader, real)
-  await mkdir(dirname(join(root, real)), { recursive: true })
-  await rename(join(root, loader), join(root, real))
-  await appendFile(join(root, real), 'of another system')
-  await symlink(real, join(root, loader))
-  return { root, loader, ownLoader: await readFile(join(root, real)) }
+async function cacheWith(program: string): Promise<string> {
+  const cache = await scratch()
+  const home = assetHome(cache, assetId(haproxyRecipe(architecture())))
+  await mkdir(join(home, 'files/root/usr/sbin'), { recursive: true })
+  await writeFile(join(home, 'files/root', haproxyBinary), program)
+  await writeFile(join(home, 'stamp.json'), JSON.stringify({ sha256: program }))
+  return cache
 }
 
-describe.runIf(process.getuid?.() === 0)('the root folder of a program from another system', () => {
-  test('has that system’s loader, not the host’s', async () => {
-    const { root, loader, ownLoader } = await otherSystem()
-    const target = join(await scratch(), 'root')
+const programIn = (root: string) => readFile(join(root, haproxyBinary), 'utf8')
 
-    await ensureMinimalRoot(target, root, [program])
+test('a root is replaced if the cache has another HAProxy, and kept if it has the same', async () => {
+  const root = join(await scratch(), 'root')
+  await ensureHaproxyRoot(root, await cacheWith('older'))
 
-    expect((await readFile(join(target, loader))).equals(ownLoader)).toBe(true)
-    expect(execFileSync('chroot', [target, program, '-e', '/etc/..'], { encoding: 'utf8' })).toBe('/\n')
-  })
+  await ensureHaproxyRoot(root, await cacheWith('newer'))
+  await writeFile(join(root, 'etc/kept'), '')
+  await ensureHaproxyRoot(root, await cacheWith('newer'))
 
-  test('is replaced if it has the host’s loader, and kept if it is right', async () => {
-    const { root, loader, ownLoader } = await otherSystem()
-    const target = join(await scratch(), 'root')
-    await ensureMinimalRoot(target, '/', [program])
+  expect(await programIn(root)).toBe('newer')
+  expect(existsSync(join(root, 'etc/kept'))).toBe(true)
+})
 
-    await ensureMinimalRoot(target, root, [program])
-    await writeFile(join(target, 'etc/kept'), '')
-    await ensureMinimalRoot(target, root, [program])
+test('an existing load balancer starts again although the cache has no HAProxy', async () => {
+  const root = join(await scratch(), 'root')
+  await ensureHaproxyRoot(root, await cacheWith('older'))
 
-    expect((await readFile(join(target, loader))).equals(ownLoader)).toBe(true)
-    expect((await stat(join(target, 'etc/kept'))).isFile()).toBe(true)
+  await ensureHaproxyRoot(root, await scratch())
+
+  expect(await programIn(root)).toBe('older')
+})
+
+test('a new one says how to get HAProxy', async () => {
+  await expect(ensureHaproxyRoot(join(await scratch(), 'root'), await scratch())).rejects.toMatchObject({
+    code: 'haproxy-missing',
   })
 })

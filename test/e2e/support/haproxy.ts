@@ -77,7 +77,7 @@ export async function releaseAfter(ms: number): Promise<void> {
 export function useHaproxy(): void {
   beforeEach(async () => {
     folder = await mkdtemp(join(tmpdir(), 'hf-balancer-'))
-    // The cache is the user's: HAProxy is the one of the machines' root.
+    // The cache is the user's: it has HAProxy.
     home = { ...resolveHome({ HOLDFAST_HOME: folder }), cache: resolveHome().cache }
     servers = [await fakeApiserver('one', one.address, 6443), await fakeApiserver('two', two.address, 6443)]
   })

@@ -41,9 +41,8 @@ const holdfastFiles = [
   'usr/local/sbin',
 ]
 
-/** The root masks HAProxy, and Debian's packages enable their units. */
+/** Debian's packages enable their units. */
 const unfriendlyLinks = [
-  'haproxy',
   'dbus-org.fedoraproject.FirewallD1',
   ...['firewalld', 'haproxy', 'keepalived'].map((name) => `multi-user.target.wants/${name}`),
 ].map((name) => `etc/systemd/system/${name}.service`)

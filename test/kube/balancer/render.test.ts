@@ -1,7 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parseStates } from '../../../src/kube/balancer/haproxy-admin.ts'
-import { libraries } from '../../../src/kube/balancer/haproxy-root.ts'
 import { renderNginx } from '../../../src/kube/balancer/nginx.ts'
 import {
   assignSlots,
@@ -120,13 +119,6 @@ describe('what HAProxy and ldd say', () => {
       sessions: 6,
       check: 'L7OK/200',
     })
-  })
-
-  test('libraries with the loader, without the kernel’s own', () => {
-    const ldd =
-      '\tlinux-vdso.so.1 (0x00007ffc)\n\tlibc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x00007f)\n\tlibx.so => not found\n\t/lib64/ld-linux-x86-64.so.2 (0x00007f)\n'
-
-    expect(libraries(ldd)).toEqual(['/lib/x86_64-linux-gnu/libc.so.6', '/lib64/ld-linux-x86-64.so.2'])
   })
 })
 

@@ -10,7 +10,6 @@ import { until } from '../../../base/until.ts'
 import type { EndpointTarget } from '../../../core/inventory.ts'
 import { closeDeadSessionsAt } from '../../../kube/balancer/dead-sessions.ts'
 import { command, type SlotState, setServer, slotStates } from '../../../kube/balancer/haproxy-admin.ts'
-import { ensureMinimalRoot, haproxyBinary, haproxySource } from '../../../kube/balancer/haproxy-root.ts'
 import {
   assignSlots,
   type BalancerTarget,
@@ -23,6 +22,7 @@ import { localPaths, readClusterRecord } from '../records/records.ts'
 import type { LocalCluster } from '../types.ts'
 import { applyTargets, drainTimeoutMs, readSlots, untilIdle } from './balancer-targets.ts'
 import { haproxiesIn } from './haproxy-processes.ts'
+import { ensureHaproxyRoot, haproxyBinary } from './haproxy-root.ts'
 
 const startTimeoutMs = 20_000
 const adminSocket = '/run/admin.sock'
@@ -65,7 +65,6 @@ export async function ensureBalancer(
   home: Home,
   cluster: LocalCluster,
   targets: readonly BalancerTarget[],
-  options: { machineRoot?: string } = {},
 ): Promise<void> {
   const folders = foldersOf(home, cluster)
   const { endpoint } = cluster
@@ -88,18 +87,8 @@ export async function ensureBalancer(
       // Another version of Holdfast started it without this backend, and backends cannot be added while it runs.
       await killBalancer(cluster, running)
     }
-    const named = [
-      options.machineRoot,
-      ...Object.values(cluster.groups).map((group) => group.assets?.machineRoot),
-    ]
     await mkdir(folders.dir, { recursive: true, mode: 0o700 })
-    await ensureMinimalRoot(
-      folders.root,
-      await haproxySource(
-        named.filter((root) => root !== undefined),
-        home.cache,
-      ),
-    )
+    await ensureHaproxyRoot(folders.root, home.cache)
     const table = assignSlots(await readSlots(folders.slots), targets)
     await writeDurably(folders.slots, JSON.stringify(table))
     await writeDurably(folders.config, config(table))

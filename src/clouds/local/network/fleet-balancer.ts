@@ -11,9 +11,9 @@ import { writeDurably } from '../../../base/system/files.ts'
 import type { Home } from '../../../base/system/home.ts'
 import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
 import { firstFrontPort, renderFleetBalancer } from '../../../kube/balancer/fleet-balancer.ts'
-import { ensureMinimalRoot, haproxyBinary, haproxySource } from '../../../kube/balancer/haproxy-root.ts'
 import { fleetNetworks, fleetsFolder, readFleetNetwork } from '../records/fleets.ts'
 import { haproxiesIn } from './haproxy-processes.ts'
+import { ensureHaproxyRoot, haproxyBinary } from './haproxy-root.ts'
 
 /** HAProxy exits within this time if it cannot listen. */
 const startMs = 1_500
@@ -50,7 +50,7 @@ export async function ensureFleetBalancer(home: Home, fleet: string): Promise<vo
     const config = renderFleetBalancer(doors)
     if (last?.config === config && (await isRunning(last.process))) return
     const former = await haproxiesIn(root)
-    if (former.length === 0) await ensureMinimalRoot(root, await haproxySource([], home.cache))
+    if (former.length === 0) await ensureHaproxyRoot(root, home.cache)
     await writeDurably(join(root, 'etc/haproxy.cfg'), config)
     const takeOver = former.length > 0 ? ['-sf', ...former.map(({ pid }) => String(pid))] : []
     const process = await spawnDetached({
