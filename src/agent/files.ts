@@ -4,11 +4,11 @@ import { ignoreErrno } from '../base/errors.ts'
 import { readIfThere as readInThreadPool, writeDurably as writeAside } from '../base/system/files.ts'
 
 /**
- * Loops poll many small files, and the thread pool costs several times more than reading them. Files outside /etc and
- * /run still use it, because a data disk may hang.
+ * Loops poll many small files, and the thread pool costs several times more than reading them. Files that may be on
+ * a data disk still use it, because that disk may hang.
  */
 export async function readIfThere(path: string): Promise<string | undefined> {
-  if (!/^\/(etc|run)\//.test(path)) return readInThreadPool(path)
+  if (!/^\/(etc\/|run\/|proc\/self\/|var\/lib\/holdfast\/[^/]+$)/.test(path)) return readInThreadPool(path)
   try {
     return readFileSync(path, 'utf8')
   } catch (error) {

@@ -1,5 +1,6 @@
 import { messageOf } from '../base/errors.ts'
 import { command } from './command.ts'
+import { every } from './tick.ts'
 
 /** The agent is the only code below the CLI layer that prints. Its output goes to the journal. */
 export const print = (line: string): void => void process.stdout.write(`${line}\n`)
@@ -32,13 +33,14 @@ const growthBytes = 2.5e6
  */
 export function collectGarbage({ maxBytes = Number.POSITIVE_INFINITY, checkEveryMs = 1_000 } = {}): void {
   let last = { atMs: performance.now(), bytes: 0 }
-  setInterval(() => {
+  function check(): void {
     const [atMs, bytes] = [performance.now(), process.memoryUsage.rss()]
     const isDue = atMs - last.atMs >= 60_000 || bytes - last.bytes >= growthBytes
     if (isDue && bytes < maxBytes) globalThis.gc?.()
     // V8 returns the pages a moment later.
     last = isDue ? { atMs, bytes } : { ...last, bytes: Math.min(bytes, last.bytes) }
-  }, checkEveryMs).unref()
+  }
+  every(checkEveryMs, check)
 }
 
 /** Runs the agent with the task given as its first argument, if any. */
@@ -63,5 +65,5 @@ export function feedWatchdog(): void {
   const args = [`WATCHDOG_USEC=${watchdogTimeoutMs * 1000}`, 'WATCHDOG=1']
   // If this keeps failing, systemd restarts the agent, which is the right outcome.
   const feed = () => command('systemd-notify', args, { env: { NOTIFY_SOCKET: socket } }).catch(() => {})
-  setInterval(feed, everyMs).unref()
+  every(everyMs, feed)
 }

@@ -7,6 +7,7 @@ import { describeCopies, manifestCopies } from '../kube/config/manifest-copies.t
 import { copiesPart } from '../state/store/heartbeats.ts'
 import { command, ctr } from './command.ts'
 import { folders } from './context.ts'
+import { every } from './tick.ts'
 
 const pollIntervalMs = 300
 const copiesEveryMs = 15_000
@@ -29,7 +30,7 @@ export function watchManifestCopies(reportWaiting: (part: string, reason: string
     reported = reason
   }
   // A new master does not have the directory yet.
-  setInterval(() => check().catch(() => {}), copiesEveryMs).unref()
+  every(copiesEveryMs, () => check().catch(() => {}))
 }
 
 export interface EndOptions {
@@ -52,8 +53,11 @@ export async function endStaticPod(
   await rm(manifestOf(pod), { force: true })
   const started = performance.now()
   let restarted = false
+  let running: string[] = []
   const hasEnded = async (isLast: boolean): Promise<boolean> => {
-    const running = await runningContainers(pod)
+    // Each listing starts a process. The pod may have other containers by the time these have exited.
+    running = await runningAmong(running)
+    if (running.length === 0) running = await runningAmong(await containersOf(pod))
     if (running.length === 0) return true
     if (isLast) {
       throw new HoldfastError(
@@ -78,12 +82,15 @@ async function killTasks(ids: readonly string[]): Promise<void> {
 }
 
 /**
- * Running containers of the pod according to containerd, including its sandbox. kubelet appends the node's name, which
+ * Containers of the pod according to containerd, including its sandbox. kubelet appends the node's name, which
  * need not be the host's. Only static pods have a UID without dashes.
  */
-async function runningContainers(pod: string): Promise<string[]> {
+async function containersOf(pod: string): Promise<string[]> {
   const label = `labels."io.kubernetes.pod.name"~="^${pod}-",labels."io.kubernetes.pod.uid"~="^[0-9a-f]+$"`
-  const containers = linesOf(await ctr('containers', 'list', '--quiet', label))
+  return linesOf(await ctr('containers', 'list', '--quiet', label))
+}
+
+async function runningAmong(containers: readonly string[]): Promise<string[]> {
   if (containers.length === 0) return []
   const running = new Set(linesOf(await ctr('tasks', 'list', '--quiet')))
   return containers.filter((id) => running.has(id))

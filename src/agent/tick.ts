@@ -1,17 +1,50 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
-export const tickMs = 400
+export const tickMs = 1_000
 
 /** The time from `nowMs` to the tick that is nearest to the end of a pause. Shorter pauses stay as they are. Pure. */
 export function alignedPauseMs(pauseMs: number, nowMs: number): number {
   return pauseMs < tickMs ? pauseMs : Math.round((nowMs + pauseMs) / tickMs) * tickMs - nowMs
 }
 
+/** By their end. Separate timers would fire a millisecond apart, and each would wake the process. */
+const timers = new Map<number, Promise<void>>()
+
 /**
- * The pause of a loop that also runs while the cluster is idle, give or take 200 ms. Its callers wake up on the same
- * ticks, because waking up costs more than most of their checks.
+ * The pause of a loop that also runs while the cluster is idle, give or take half a tick. Its callers wake up
+ * together, because waking up costs more than most of their checks.
  */
-export const tick = (pauseMs = tickMs): Promise<void> => sleep(alignedPauseMs(pauseMs, performance.now()))
+export function tick(pauseMs = tickMs): Promise<void> {
+  const nowMs = Math.round(performance.now())
+  const endMs = nowMs + alignedPauseMs(pauseMs, nowMs)
+  const timer = timers.get(endMs) ?? sleep(endMs - nowMs).then(() => void timers.delete(endMs))
+  timers.set(endMs, timer)
+  return timer
+}
+
+/** Like `setInterval`, but on the ticks. It does not keep the process alive. */
+export function every(pauseMs: number, check: () => unknown): void {
+  const next = (): void => {
+    every(pauseMs, check)
+    check()
+  }
+  setTimeout(next, alignedPauseMs(pauseMs, performance.now())).unref()
+}
+
+const waiters = new Set<() => void>()
+
+/** Like `tick`, but `wakeLoops` ends it early. For loops that only look at this machine, and should react at once. */
+export async function tickOrWake(pauseMs = 2 * tickMs): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>()
+  waiters.add(resolve)
+  void tick(pauseMs).then(resolve)
+  await promise
+  waiters.delete(resolve)
+}
+
+export function wakeLoops(): void {
+  for (const wake of waiters) wake()
+}
 
 /** Sleeps, but returns early once `signal` is aborted. Never throws. */
 export const sleepUnlessAborted = (ms: number, signal: AbortSignal): Promise<void> =>

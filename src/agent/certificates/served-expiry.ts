@@ -1,9 +1,8 @@
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { until } from '../../base/until.ts'
 import { type CertificateInfo, certificateInfo } from '../../state/pki/certificates.ts'
 import { folders } from '../context.ts'
 import { readIfThere } from '../files.ts'
+import { tick } from '../tick.ts'
 
 const pollIntervalMs = 2_000
 
@@ -20,6 +19,7 @@ export async function sleepUnlessInvalid(timeoutMs: number, isUrgent = (): boole
     if (pem !== known.pem) known = { pem, info: certificateInfo(pem) }
     return !!known.info && (new Date() < known.info.notBefore || new Date() > known.info.notAfter)
   }
-  await sleep(pollIntervalMs)
-  await until(() => isUrgent() || isInvalid().catch(() => false), { timeoutMs, everyMs: pollIntervalMs })
+  const endMs = performance.now() + timeoutMs
+  do await tick(pollIntervalMs)
+  while (!isUrgent() && !(await isInvalid().catch(() => false)) && performance.now() < endMs)
 }

@@ -3,13 +3,13 @@ import { createEvent, eventsPath, type KubernetesEvent } from '../../kube/api/ku
 import { type AgentEvent, eventsFormat } from '../../state/store/events.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
-import { tick } from '../tick.ts'
+import { tick, tickMs } from '../tick.ts'
 import { loadEvents, recordedEvents, saveEvents } from './record.ts'
 
 /** Sends all events of this machine to one destination. If it throws, it is retried. */
 export type Destination = (events: readonly AgentEvent[]) => Promise<unknown>
 
-const pollIntervalMs = 500
+const pollIntervalMs = tickMs
 const maxBackoffMs = 15_000
 /** Kubernetes deletes events after an hour. */
 const kubernetesKeepsMs = 3_600_000

@@ -1,14 +1,16 @@
+import { mkdirSync, watch } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { stoppedFolder } from '../../base/constants.ts'
+import { tryCall } from '../../base/errors.ts'
 import { type ComponentName, type Mark, stoppedBy, unitNames } from '../../core/quorum/components.ts'
 import { stoppedPart } from '../../state/store/heartbeats.ts'
-import type { AgentContext } from '../context.ts'
+import { type AgentContext, folders } from '../context.ts'
 import { writeIfChanged } from '../files.ts'
 import { repeat } from '../scheduler.ts'
 import { endStaticPod, hasManifest } from '../static-pod.ts'
 import { readMarks, restartSuffix } from '../stopped.ts'
-import { tickMs } from '../tick.ts'
+import { tickOrWake, wakeLoops } from '../tick.ts'
 import { stopEtcd } from './etcd/process.ts'
 
 /**
@@ -18,24 +20,36 @@ import { stopEtcd } from './etcd/process.ts'
  */
 export async function keepStopped(context: AgentContext): Promise<never> {
   const ended = new Set<ComponentName>()
-  return repeat(context, 'stopping', tickMs, async () => {
-    const marks = readMarks()
-    const named = [...marks].filter(([, mark]) => mark === 'stop').map(([name]) => name)
-    context.reportWaiting(stoppedPart, named.length > 0 ? named.join(', ') : undefined)
-    // Only containerd can stop containers. While it is stopped, the CLI does not request that.
-    const off = marks.has('containerd') ? [] : stoppedBy(marks).filter((name) => !unitNames.includes(name))
-    for (const name of ended) if (!off.includes(name)) ended.delete(name)
-    for (const pod of off) {
-      // Another part of the agent may have been about to write the manifest.
-      if (ended.has(pod) && !hasManifest(pod)) continue
-      // Without kubelet, nothing else stops it.
-      await endPod(pod, { kill: marks.has('kubelet') })
-      ended.add(pod)
-    }
-    for (const [name, mark] of marks) {
-      if (mark === 'restart') await rm(join(stoppedFolder, `${name}${restartSuffix}`), { force: true })
-    }
-  })
+  // If a directory cannot be watched, the loops see its changes at their next tick.
+  for (const folder of [stoppedFolder, folders.manifests]) tryCall(() => wakeOnChange(folder))
+  return repeat(
+    context,
+    'stopping',
+    () => tickOrWake(),
+    async () => {
+      const marks = readMarks()
+      const named = [...marks].filter(([, mark]) => mark === 'stop').map(([name]) => name)
+      context.reportWaiting(stoppedPart, named.length > 0 ? named.join(', ') : undefined)
+      // Only containerd can stop containers. While it is stopped, the CLI does not request that.
+      const off = marks.has('containerd') ? [] : stoppedBy(marks).filter((name) => !unitNames.includes(name))
+      for (const name of ended) if (!off.includes(name)) ended.delete(name)
+      for (const pod of off) {
+        // Another part of the agent may have been about to write the manifest.
+        if (ended.has(pod) && !hasManifest(pod)) continue
+        // Without kubelet, nothing else stops it.
+        await endPod(pod, { kill: marks.has('kubelet') })
+        ended.add(pod)
+      }
+      for (const [name, mark] of marks) {
+        if (mark === 'restart') await rm(join(stoppedFolder, `${name}${restartSuffix}`), { force: true })
+      }
+    },
+  )
+}
+
+function wakeOnChange(folder: string): void {
+  mkdirSync(folder, { recursive: true })
+  watch(folder, wakeLoops).on('error', wakeLoops)
 }
 
 /** Stops this master's part of the control plane permanently. @action boot-machine */

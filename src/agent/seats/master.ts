@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { componentVersions } from '../../assets/versions.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { until } from '../../base/until.ts'
 import { controllers } from '../../core/quorum/components.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { isReady, type Node } from '../../kube/api/objects.ts'
@@ -25,7 +26,7 @@ import { declaredNode, keepRegistered } from '../node/registration.ts'
 import { repeat } from '../scheduler.ts'
 import { watchManifestCopies } from '../static-pod.ts'
 import { isMissing, isStopped } from '../stopped.ts'
-import { tick } from '../tick.ts'
+import { tick, tickOrWake } from '../tick.ts'
 import { writeAuthorities } from './certificates/authorities.ts'
 import { hasLostKubeletCertificate, restartKubeletIfUncertified } from './certificates/renew-kubelet.ts'
 import { agentLock, waitForTurn } from './duties/agent-lock.ts'
@@ -65,6 +66,7 @@ const retryMs = 200
 /** The longest pause between attempts that start processes. */
 const maxBackoffMs = 10_000
 const labelRetryMs = 3_000
+const controllersStart = { timeoutMs: 4_000, everyMs: retryMs }
 const membershipTermMs = 30_000
 const secretsKeysEveryMs = 5 * 60_000
 const certificatesEveryMs = 5 * 60_000
@@ -156,20 +158,19 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
 
   const { api, nodes } = early ?? keepMasterNode(context)
   const ownNode = () => nodes()?.get(context.identity.machineId)
+  void waitForTurn(context, () => isReady(ownNode()))
+    .then(() => keepTrying(context, 'controllers', startControllers))
+    .then(() => keepControllers(context))
+  const repoint = () => returnToOwnApiserver(context, () => !needsNetwork || hasNetwork(context, ownNode()))
+  // A kubelet that restarts would delay the controllers.
   if (early)
-    void keepTrying(
-      context,
-      'apiserver of kubelet',
-      () => returnToOwnApiserver(context, () => !needsNetwork || hasNetwork(context, ownNode())),
-      maxBackoffMs,
+    void until(areControllersHealthy, controllersStart).then(() =>
+      keepTrying(context, 'apiserver of kubelet', repoint, maxBackoffMs),
     )
   void seedNodeIfStuck(context, ownNode)
   void keepRegistered(context, declaredNode(context, nodes))
   void markDeclared(context, api, nodes)
   void keepLabel(context, api, ownNode)
-  void waitForTurn(context, () => isReady(ownNode()))
-    .then(() => keepTrying(context, 'controllers', startControllers))
-    .then(() => keepControllers(context))
   void runDuties(context, api, nodes)
   void publishReport({
     write: (text) => writeReport(adminConf, context.identity.machineId, text),
@@ -181,6 +182,9 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
     await dropSuperAdmin()
   })
 }
+
+const areControllersHealthy = async (): Promise<boolean> =>
+  (await Promise.all(controllers.map((name) => isHealthy(healthUrls[name])))).every(Boolean)
 
 /** A Node that registered through another apiserver is Ready even if this control plane never starts. */
 function keepMasterNode(context: AgentContext): ReturnType<typeof keepOwnNode> {
@@ -227,14 +231,14 @@ async function keepCertificates(context: AgentContext, etcdPki: EtcdPki): Promis
  */
 async function keepApiserver(main: EtcdMemberLoop, start: () => Promise<void>): Promise<never> {
   for (;;) {
-    await tick()
+    await tickOrWake()
     if (!main.votes || isMissing('kube-apiserver')) await start()
   }
 }
 
 /** Controllers that an operator stopped, alone or with their apiserver, start after the apiserver. */
 async function keepControllers(context: AgentContext): Promise<never> {
-  const pause = (hasSucceeded: boolean) => (hasSucceeded ? tick() : sleep(retryMs))
+  const pause = (hasSucceeded: boolean) => (hasSucceeded ? tickOrWake() : sleep(retryMs))
   await tick()
   return repeat(context, 'controllers', pause, async () => {
     if (!controllers.some(isMissing)) return
@@ -281,7 +285,7 @@ async function keepLabel(
 ): Promise<never> {
   const patch = { metadata: { labels: { 'node-role.kubernetes.io/control-plane': '' } } }
   const label = async () => (await api()).patch(`/api/v1/nodes/${context.identity.machineId}`, patch)
-  for (let labelled: string | undefined; ; await tick()) {
+  for (let labelled: string | undefined; ; await tick(labelled ? labelRetryMs : retryMs)) {
     const uid = ownNode()?.metadata?.uid
     if (uid === undefined || uid === labelled) continue
     await keepTrying(context, 'label', label, labelRetryMs)

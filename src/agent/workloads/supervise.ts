@@ -8,6 +8,7 @@ import { workloadsPart } from '../../state/store/heartbeats.ts'
 import type { Gate } from '../actions/gate.ts'
 import { command } from '../command.ts'
 import { writeIfChanged } from '../files.ts'
+import { every } from '../tick.ts'
 import type { WorkloadsContext } from './context.ts'
 import {
   type Assignment,
@@ -132,7 +133,7 @@ export function superviseWorkloads(
       .on('error', (error) => reportWaiting('socket for workloads', messageOf(error)))
       .listen(socketPath)
       .unref()
-    setInterval(check, pollIntervalMs).unref()
+    every(pollIntervalMs, check)
     void start()
   }
 

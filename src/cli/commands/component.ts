@@ -46,7 +46,7 @@ export function registerComponent(program: CliCommand, cli: Cli): void {
       ])
       const observed = await cli.operate(options, async (operation) => {
         const { agents, chosen } = await findTargets(operation, cluster, options.on ?? [])
-        return observeComponents(agents, chosen)
+        return observeComponents(agents, chosen, { details: true })
       })
       const shown = observed.filter((one) => names.length === 0 || names.includes(one.component))
       printResult(cli, options, shown, renderTable(componentHeadings, componentRows(shown, Date.now())))

@@ -96,7 +96,7 @@ async function changeTogether(
     not: former.flatMap(({ pid }) => pid ?? []),
     running: withoutQuorum,
   }
-  const probed = await probeMachine(targets.agents, machine, awaited, until)
+  const probed = await probeMachine(targets.agents, machine, awaited, { until })
   const late = probed.find(({ ms }) => ms === undefined)
   if (late) {
     const what = action === 'stop' ? 'is still running' : `is not ready${late.why ? ` (${late.why})` : ''}`

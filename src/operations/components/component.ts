@@ -65,13 +65,16 @@ async function changeInRounds(
   action: ComponentAction,
   options: ChangeOptions,
 ): Promise<ChangedComponent[]> {
-  const { chosen } = targets
+  const { names } = options
+  const chosen = targets.chosen.filter(
+    (machine) =>
+      names.length === 0 || componentsOf(targets.agents, machine).some((name) => names.includes(name)),
+  )
   const rounds = options.rolling ? chosen.map((machine) => [machine]) : [chosen]
   const changed: ChangedComponent[] = []
   for (const machines of rounds) {
     throwIfStopped(operation)
-    if (options.rolling && action === 'restart')
-      await transferLeadership(operation, targets, machines, options.names)
+    if (options.rolling && action === 'restart') await transferLeadership(operation, targets, machines, names)
     const now = await changeRound(operation, targets, machines, action, options)
     changed.push(...now)
     if (options.rolling) await untilBalanced(targets, now)

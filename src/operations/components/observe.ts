@@ -12,6 +12,8 @@ import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
 
 /** TypeScript in the repository, JavaScript in the npm package. */
 const probeFile = join(import.meta.dirname, `probe${extname(import.meta.filename)}`)
+/** Loading the type stripper costs more than the probe. */
+const inputType = probeFile.endsWith('.ts') ? 'module-typescript' : 'module'
 const answerTimeoutMs = 10_000
 const pki = '/etc/kubernetes/pki'
 
@@ -69,24 +71,26 @@ export const componentsOf = (
   { role }: Pick<Machine, 'role'>,
 ): readonly ComponentName[] => (role === 'master' ? masterComponents : unitNames)
 
+type ProbeOptions = Pick<ProbeRequest, 'until' | 'details'>
+
 /** Queries the machine directly. @throws HostCommandError */
 export async function probeMachine(
   agents: MachineAgents,
   machine: string,
   components: readonly ComponentName[],
-  until?: ProbeRequest['until'],
+  options: ProbeOptions,
 ): Promise<Probed[]> {
   const request: ProbeRequest = {
     stoppedFolder,
     components: components.map((name) => ({ name, ...facts[name], isUnit: unitNames.includes(name) })),
-    ...(until ? { until } : {}),
+    ...options,
   }
   const source = await readFile(probeFile, 'utf8')
-  const words = ['--no-warnings', '--input-type=module-typescript', '-', JSON.stringify(request)]
+  const words = ['--no-warnings', `--input-type=${inputType}`, '-', JSON.stringify(request)]
   const host = await agents.agentHost(machine)
   const { stdout } = await host.run(['/opt/holdfast/node', ...words], {
     input: source,
-    timeoutMs: answerTimeoutMs + (until?.timeoutMs ?? 0),
+    timeoutMs: answerTimeoutMs + (options.until?.timeoutMs ?? 0),
   })
   return JSON.parse(stdout) as Probed[]
 }
@@ -95,11 +99,12 @@ export async function probeMachine(
 export async function observeComponents(
   agents: MachineAgents,
   machines: readonly Machine[],
+  options: Pick<ProbeOptions, 'details'> = {},
 ): Promise<ComponentStatus[]> {
   const observed = await mapLimit(machines, hostsAtOnce, async (machine) => {
     const components = componentsOf(agents, machine)
     try {
-      return statusOf(machine.id, components, await probeMachine(agents, machine.id, components))
+      return statusOf(machine.id, components, await probeMachine(agents, machine.id, components, options))
     } catch (error) {
       const why = messageOf(error)
       return components.map(

@@ -13,7 +13,8 @@ import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
  * directly, because the Kubernetes API and the state store may be down.
  */
 
-const pollMs = 100
+/** Each poll reads the process list, and costs a starting apiserver a TLS handshake. */
+const pollMs = 250
 /** A busy apiserver may take seconds. A poll uses the shorter timeout, because it retries. */
 const answerTimeoutMs = 5_000
 const pollTimeoutMs = 1_500
@@ -152,24 +153,22 @@ async function describeUnit({ name }: ComponentFacts): Promise<Partial<Probed>> 
   return { restarts: Number(restarts), ...(number ? { version: number } : {}) }
 }
 
-async function describePod({ name, metrics }: ComponentFacts): Promise<Partial<Probed>> {
+function describePod({ name, metrics }: ComponentFacts): Partial<Probed> {
   const log = newestLog(podOf(name))
   const version = /image"?: "?[^\s"]+:v?(\d+\.\d+\.\d+)/.exec(manifestOf(podOf(name)))?.[1]
-  const metricsText = metrics ? (await ask(metrics)).text : undefined
-  const elects = name !== 'kube-apiserver'
-  const leads = metricsText === undefined ? /successfully acquired lease/i.test(log?.text() ?? '') : undefined
+  const hasLease = name !== 'kube-apiserver' && !metrics
   return {
     ...(log ? { restarts: log.restarts } : {}),
     ...(version ? { version } : {}),
-    ...(elects ? { leads: leads ?? /^etcd_server_is_leader 1$/m.test(metricsText ?? '') } : {}),
-    ...(metricsText ? membership(metricsText) : {}),
+    ...(hasLease ? { leads: /successfully acquired lease/i.test(log?.text() ?? '') } : {}),
   }
 }
 
 function membership(metrics: string): Partial<Probed> {
   const peers = [...metrics.matchAll(/^etcd_network_known_peers\{Local="(\w+)",Remote="(\w+)"\} 1$/gm)]
   const members = new Set(peers.flatMap(([, local, remote]) => [local, remote]))
-  return { members: members.size, isLearner: /^etcd_server_is_learner 1$/m.test(metrics) }
+  const is = (role: string): boolean => metrics.includes(`\netcd_server_is_${role} 1\n`)
+  return { leads: is('leader'), members: members.size, isLearner: is('learner') }
 }
 
 function expiry(path: string): string | undefined {
@@ -180,16 +179,18 @@ function expiry(path: string): string | undefined {
   return tryCall(() => new Date(new X509Certificate(pem).validTo).toISOString())
 }
 
-async function describe(facts: ComponentFacts, stoppedFolder: string): Promise<Probed> {
+async function describe(facts: ComponentFacts, stoppedFolder: string, details = false): Promise<Probed> {
   const probed = await probe(facts, stoppedFolder)
   if (probed.pid === undefined) return probed
+  if (facts.metrics) Object.assign(probed, membership((await ask(facts.metrics)).text))
+  if (!details) return probed
   const more = await (facts.isUnit ? describeUnit(facts) : describePod(facts))
   const certificateExpires = facts.certificate && expiry(facts.certificate)
   return { ...probed, ...more, ...(certificateExpires ? { certificateExpires } : {}) }
 }
 
-async function main({ components, stoppedFolder, until }: ProbeRequest): Promise<Probed[]> {
-  if (!until) return Promise.all(components.map((facts) => describe(facts, stoppedFolder)))
+async function main({ components, stoppedFolder, details, until }: ProbeRequest): Promise<Probed[]> {
+  if (!until) return Promise.all(components.map((facts) => describe(facts, stoppedFolder, details)))
   const started = performance.now()
   const took = new Map<string, number>()
   for (;;) {

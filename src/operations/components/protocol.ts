@@ -2,7 +2,9 @@
 export interface ProbeRequest {
   stoppedFolder: string
   components: ComponentFacts[]
-  /** Waits for every component to reach this state. Without it, the probe runs once and collects all details. */
+  /** Also reports versions, restarts, leaders and certificates, which starts processes and reads logs. */
+  details?: boolean
+  /** Waits for every component to reach this state. Without it, the probe runs once. */
   until?: {
     state: 'ended' | 'ready'
     timeoutMs: number

@@ -6,7 +6,7 @@ import type { AgentContext } from '../../context.ts'
 import { recordEvent } from '../../events/record.ts'
 import type { Objects } from '../../object-watch.ts'
 import { repeat } from '../../scheduler.ts'
-import { sleepUnlessAborted } from '../../tick.ts'
+import { alignedPauseMs, sleepUnlessAborted, tick } from '../../tick.ts'
 import { agentLock } from './agent-lock.ts'
 import { type Observation, type Round, startDuty } from './duty.ts'
 import { joiningMachines } from './join-tokens.ts'
@@ -108,13 +108,14 @@ export async function runDuties(
 
   /** Returns early when a kubelet requests a certificate or a machine is waiting to join. */
   async function rest(): Promise<void> {
+    if (!held) return tick(pauseMs)
     const end = performance.now() + pauseMs
     const machines = () => context.listUnconfirmedMachines().catch(() => [])
     do {
       const pause = Math.max(0, Math.min(pollIntervalMs, end - performance.now()))
-      await sleepUnlessAborted(pause, wakeUp.signal)
+      await sleepUnlessAborted(alignedPauseMs(pause, performance.now()), wakeUp.signal)
       if (wakeUp.signal.aborted || performance.now() >= end) return
-    } while (!held || joiningMachines({ nodes: nodes(), machines: await machines() }).length === 0)
+    } while (joiningMachines({ nodes: nodes(), machines: await machines() }).length === 0)
   }
 
   async function hold(present: HeldLock | undefined): Promise<HeldLock | undefined> {

@@ -7,7 +7,7 @@ import { podName } from '../../../kube/etcd/static-pod.ts'
 import { StoreConflictError, StoreUnavailableError } from '../../../state/store/store.ts'
 import { recordMemberStep } from '../../events/record.ts'
 import { isStopped } from '../../stopped.ts'
-import { tick } from '../../tick.ts'
+import { tickOrWake, wakeLoops } from '../../tick.ts'
 import { lacksImage } from '../node/images.ts'
 import { actOn } from './act.ts'
 import { type ObservedMember, observeEtcd } from './observe.ts'
@@ -117,7 +117,7 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
   /** Someone may stop the member at any time, and it should be back soon afterwards. */
   async function rest(): Promise<void> {
     const end = performance.now() + idlePauseMs
-    while (!isWoken && performance.now() < end && (await runningAs(at.etcd)) === 'pod') await tick()
+    while (!isWoken && performance.now() < end && (await runningAs(at.etcd)) === 'pod') await tickOrWake()
   }
   void loop()
   return {
@@ -129,6 +129,7 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
     },
     wake() {
       isWoken = true
+      wakeLoops()
     },
   }
 }

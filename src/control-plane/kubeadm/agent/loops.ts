@@ -74,7 +74,7 @@ export function listLoops(
     ['kubelet', 5_000, healing?.isEnabled && (() => keepKubelet(gate, healing.afterMs / 2))],
     ['stopped components', 5_000, heals && stopPublisher(settings.node)],
     ['pauses', minuteMs, heals && (async () => gate.notePause(await ownPause()))],
-    ['API port', pool ? 800 : 60 * minuteMs, apiPortKeeper(gate, pool?.isStray ?? (async () => false))],
+    ['API port', pool ? 1_000 : 60 * minuteMs, apiPortKeeper(gate, pool?.isStray ?? (async () => false))],
 
     [
       'certificates',
