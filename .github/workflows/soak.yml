@@ -26,7 +26,7 @@ jobs:
   soak:
     needs: areas
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
