@@ -112,7 +112,7 @@ const hadCharts = (present: ClusterSpec['spec'], next: NonNullable<ClusterInput[
   present.charts !== undefined ||
   (present.addons.rook === true && !next.addons?.rook) ||
   (isNetworkPreset(present.networking.kind) &&
-    ![undefined, present.networking.kind].includes(next.networking?.kind))
+    (next.networking?.kind ?? present.networking.kind) !== present.networking.kind)
 
 /** Returns the group with a default for every missing field, except seats, which `assignSeats` assigns. */
 export function groupWithDefaults(input: InstanceGroupInput): InstanceGroupSpec {
