@@ -3,8 +3,10 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer } from 'node:http2'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
-import { imageStatus, pullImage } from '../../src/kube/cri.ts'
+import { imageStatus, pullImage, removeStaticPod } from '../../src/kube/cri.ts'
+import { bytesField } from '../../src/kube/etcd/protobuf.ts'
 
 /** The soak uses real runtimes. These are responses that they do not give. */
 async function runtime(respond: (path: string, stream) => void): Promise<string> {
@@ -42,4 +44,29 @@ test.each([
 
 test('a missing socket is named', async () => {
   await expect(imageStatus('/nonexistent/cri.sock', 'etcd:1')).rejects.toThrow('/nonexistent/cri.sock')
+})
+
+test("removing a static pod leaves users' pods of the same name alone", async () => {
+  const texts = (...all: string[]) => all.map((text, at) => bytesField(at + 1, Buffer.from(text)))
+  const sandbox = (id: string, ...metadata: string[]) =>
+    bytesField(1, Buffer.concat([...texts(id), bytesField(2, Buffer.concat(texts(...metadata)))]))
+  const listed = Buffer.concat([
+    sandbox('static', 'kube-apiserver-a', '4c48', 'kube-system'),
+    sandbox('tenant', 'kube-apiserver-a', '4c48', 'tenant'),
+    sandbox('deployed', 'kube-apiserver-a', '4c48-8cf5', 'kube-system'),
+    sandbox('etcd', 'etcd-a', '913d', 'kube-system'),
+  ])
+  const calls: string[] = []
+  const socket = await runtime(async (path, stream) => {
+    if (path.endsWith('/ListPodSandbox')) {
+      stream.respond({ ':status': 200, 'grpc-status': 0 })
+      return stream.end(Buffer.concat([Buffer.alloc(5), listed]))
+    }
+    calls.push(`${path.split('/').at(-1)} ${(await buffer(stream)).subarray(7)}`)
+    end(stream, 0)
+  })
+
+  await removeStaticPod(socket, 'kube-apiserver')
+
+  expect(calls).toEqual(['StopPodSandbox static', 'RemovePodSandbox static'])
 })

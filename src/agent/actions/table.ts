@@ -43,6 +43,15 @@ export const limitedActions = {
     backoffMs: 2 * minuteMs,
     stableMs,
   },
+  'end-backoff': {
+    does: "remove the apiserver's exited containers",
+    only: 'hosts',
+    trigger:
+      'It exited while its etcd member was down, and kubelet still backs off when the member serves again',
+    undo: 'kubelet starts it again. Its logs remain',
+    backoffMs: 10_000,
+    stableMs: minuteMs,
+  },
   'restart-member': {
     does: 'restart the etcd member',
     only: 'seats',

@@ -55,3 +55,16 @@ test('late disks: they are not mistaken for lost ones', { timeout }, () =>
     },
   }),
 )
+
+test('disks that are minutes late: the apiservers do not wait for their back-off', { timeout }, () =>
+  withstand(['late disks'], {
+    // By then kubelet waits 160 s.
+    lastsMs: 270_000,
+    async after({ masters }) {
+      for (const host of masters.slice(0, 2)) {
+        expect(await sh(host, 'journalctl --boot --unit=holdfast-agent')).toContain('member serves again')
+        expect(await sh(host, 'nft list tables')).not.toContain('holdfast-hurry')
+      }
+    },
+  }),
+)

@@ -32,6 +32,7 @@ import { poolTasks } from './healing/pool-tasks.ts'
 import { keepCrossSigned } from './keys/key-history.ts'
 import { keepAdminRole, keepKubeletCertificate } from './keys/lost-access.ts'
 import { datedCertificates } from './keys/renewal.ts'
+import { backoffKeeper } from './master/backoff.ts'
 import { stopPublisher } from './master/components.ts'
 import { readMemory, remember } from './master/data-disk.ts'
 import { isLeader, isVoter, keepEtcdTools, ownKeys, ownMember, roleInEtcd } from './master/etcd.ts'
@@ -96,6 +97,7 @@ export function listLoops(
     ['space of etcd', minuteMs, isMaster && leaderSpaceKeeper(gate, settings.node, cluster), minuteMs],
     ['comparison', comparisonTickMs, isMaster && leaderComparer(), firstComparisonMs],
     ['apiserver', probeEveryMs, isMaster && livenessKeeper(gate)],
+    ['start of the apiserver', 1_000, isMaster && backoffKeeper(gate)],
     ['CoreDNS and kube-proxy', 10_000, isMaster && installedKeeper(gate, api, isLeader)],
     ['cluster-admin', 15_000, isMaster && (() => keepAdminRole(gate, api))],
     ['trial', smokeTestTickMs, isMaster && leaderSmokeTest(cluster)],

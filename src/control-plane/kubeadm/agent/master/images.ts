@@ -10,7 +10,7 @@ import { criSocket, type KubeadmInput, kubeadm } from './kubeadm.ts'
 /** Where kubeadm looks on a host that is not a node yet. */
 const usualSockets = ['/run/containerd/containerd.sock', '/run/crio/crio.sock', '/run/cri-dockerd.sock']
 
-const runtimeSocket = async (): Promise<string> =>
+export const runtimeSocket = async (): Promise<string> =>
   (await criSocket())?.replace(/^unix:(\/\/)?/, '') ?? usualSockets.find(existsSync) ?? usualSockets[0] ?? ''
 
 /**
