@@ -166,6 +166,13 @@ export const ruledActions = {
     limit: 'None',
     undo: 'The port opens once that has changed',
   },
+  'hurry-kubelet': {
+    does: "refuse root's connections to kubelet's apiserver",
+    only: 'hosts',
+    trigger: 'The API is down, and kubelet has not started etcd since the agent started',
+    limit: 'Four seconds at a time, during one minute',
+    undo: 'The rule expires',
+  },
   'repair-machine': {
     does: 'restart or replace a machine',
     only: 'seats',

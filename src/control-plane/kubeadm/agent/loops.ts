@@ -37,6 +37,7 @@ import { stopPublisher } from './master/components.ts'
 import { readMemory, remember } from './master/data-disk.ts'
 import { isLeader, isVoter, keepEtcdTools, ownKeys, ownMember, roleInEtcd } from './master/etcd.ts'
 import { keepEtcdManifest } from './master/etcd-guard.ts'
+import { kubeletHurrier } from './master/hurry-kubelet.ts'
 import { installedKeeper } from './master/installed.ts'
 import { livenessKeeper, probeEveryMs } from './master/liveness.ts'
 import { ownPause } from './master/own-state.ts'
@@ -83,7 +84,7 @@ export function listLoops(
       hasKeys && certificateKeeper({ list: datedCertificates, renew }, gate),
     ],
     ["kubelet's certificate", 5_000, hasKeys && (() => keepKubeletCertificate(gate, settings.node))],
-    ['etcd data', 2_000, hasKeys && keepEtcdManifest],
+    ['etcd data', 1_000, hasKeys && keepEtcdManifest],
     ['cross-signed certificates', 2_000, hasKeys && keepCrossSigned],
     [catchUpPart, 10_000, !pool && settings.spec && (() => catchUpAlone(catchUp, settings))],
     ['power control', 5_000, pool?.controlPower],
@@ -97,6 +98,7 @@ export function listLoops(
     ['space of etcd', minuteMs, isMaster && leaderSpaceKeeper(gate, settings.node, cluster), minuteMs],
     ['comparison', comparisonTickMs, isMaster && leaderComparer(), firstComparisonMs],
     ['apiserver', probeEveryMs, isMaster && livenessKeeper(gate)],
+    ['start of etcd', 1_000, isMaster && kubeletHurrier(gate)],
     ['start of the apiserver', 1_000, isMaster && backoffKeeper(gate)],
     ['CoreDNS and kube-proxy', 10_000, isMaster && installedKeeper(gate, api, isLeader)],
     ['cluster-admin', 15_000, isMaster && (() => keepAdminRole(gate, api))],

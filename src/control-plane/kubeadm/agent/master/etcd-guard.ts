@@ -5,7 +5,6 @@ import { runInTransientUnit } from '../../../../agent/duties/keep-backups.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
 import { readIfThere, writeDurably, writeIfChanged } from '../../../../agent/files.ts'
 import { isStopped } from '../../../../agent/stopped.ts'
-import { succeeds } from '../../../../base/errors.ts'
 import { until } from '../../../../base/until.ts'
 import { fromKubeconfig } from '../../../../kube/api/api.ts'
 import { readLogOwner } from '../../../../kube/etcd/wal.ts'
@@ -63,34 +62,10 @@ export async function returnEtcdManifest(): Promise<void> {
     return moveIfThere(manifestWithoutData, inKubernetes('manifest-copies/etcd-without-data.yaml'))
   const why = await whyWithoutData()
   if (why) throw new Error(why)
-  if (isStopped('etcd-main')) return moveIfThere(manifestWithoutData, manifestPath('etcd', stoppedManifests))
-  await moveIfThere(manifestWithoutData, manifestPath('etcd'))
-  // This only saves time, and a host may have no nft.
-  await hurryKubelet().catch(() => {})
-}
-
-const hurryTable = 'table inet holdfast-hurry'
-const hurrySeconds = 4
-
-/**
- * Until a booted kubelet has read its Node, it asks for it twice before it starts a pod. A load balancer without
- * servers accepts and closes each connection, which kubelet retries for ten seconds. A refusal is not retried. So new
- * connections are refused until etcd runs. The rule expires by itself if this task is killed.
- */
-async function hurryKubelet(): Promise<void> {
-  const api = await fromKubeconfig(inKubernetes('kubelet.conf'), { timeoutMs: 1_000 })
-  if (await succeeds(api.rawGet('/version').finally(api.close))) return
-  const port = new URL(api.server).port || 443
-  const input = `${hurryTable}
-delete ${hurryTable}
-${hurryTable} {
-  set ports { type inet_service; flags timeout; elements = { ${port} timeout ${hurrySeconds}s }; }
-  chain output { type filter hook output priority -1; meta skuid 0 tcp flags == syn tcp dport @ports reject with tcp reset; }
-}
-`
-  await command('nft', ['-f', '-'], { input })
-  await until(() => processOf('etcd') !== undefined, { timeoutMs: hurrySeconds * 1000, everyMs: 200 })
-  await command('nft', [`delete ${hurryTable}`])
+  await moveIfThere(
+    manifestWithoutData,
+    manifestPath('etcd', isStopped('etcd-main') ? stoppedManifests : undefined),
+  )
 }
 
 /**
