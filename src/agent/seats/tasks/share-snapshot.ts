@@ -1,8 +1,7 @@
 import { once } from 'node:events'
-import { createWriteStream } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
 import type { ServerResponse } from 'node:http'
 import { createServer } from 'node:https'
-import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { constants, createZstdCompress, createZstdDecompress } from 'node:zlib'
 import { ports } from '../../../base/constants.ts'
@@ -93,5 +92,6 @@ export async function fetchSnapshot(
     response.destroy()
     throw new Error(`${address} is not sharing this snapshot (status ${response.statusCode})`)
   }
-  await pipeline(response, createZstdDecompress({ chunkSize }), createWriteStream(file, { mode: 0o600 }))
+  const parts = through(createZstdDecompress({ chunkSize }), response)
+  await writeFile(file, parts, { mode: 0o600 }).finally(() => response.destroy())
 }
