@@ -1,7 +1,7 @@
-import { createHash } from 'node:crypto'
+import { createHash, Decipheriv, Hash, randomBytes } from 'node:crypto'
 import { copyFileSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { HoldfastError } from '../../src/base/errors.ts'
 import {
   type ControlPlane,
@@ -157,6 +157,19 @@ test('a restore and a recovery download their snapshot once, and leave no copy',
   etcd = { quorum: false, recorded: 1, copies: [] }
   await interrupt(recover)
   expect([downloads, leftovers()]).toEqual([2, []])
+})
+
+test('a restore hashes and decrypts its snapshot once', async () => {
+  const snapshot = snapshotWith({ 'configmaps/a/large': randomBytes(4 * 2 ** 20) })
+  backup = await take(bed.operation, new Date(Date.now() + 2000), snapshot)
+  const spies = [Hash, Decipheriv].map(({ prototype }) => vi.spyOn(prototype, 'update'))
+  onTestFinished(() => void vi.restoreAllMocks())
+
+  await interrupt(restore)
+
+  const bytes = spies.map(({ mock }) => mock.calls.reduce((sum, [data]) => sum + Buffer.byteLength(data), 0))
+  expect(bytes.map((count) => Math.round(count / snapshot.length))).toEqual([1, 1])
+  expect(received.equals(snapshot)).toBe(true)
 })
 
 test('a snapshot admits no revoked kubeconfig by the time the masters get it', async () => {

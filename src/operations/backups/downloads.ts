@@ -1,17 +1,19 @@
-import { link, rm } from 'node:fs/promises'
+import { link, rename, rm } from 'node:fs/promises'
 import { succeeds } from '../../base/errors.ts'
 import { plainCopyIn } from '../../base/system/plain-copies.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import type { BackupSource } from '../../state/backups/store.ts'
 import type { Operation } from '../operation.ts'
 
-/* A restore reads its snapshot several times, but downloads it once. The file is kept as stored, so still encrypted. */
+/* A restore reads its snapshot several times, but downloads and decrypts it once. */
 
 type Downloader = Pick<Operation, 'home'>
 
 const kept = new WeakMap<Downloader, Map<string, string>>()
 
-/** Keeps the snapshots that this operation reads with `withStored` until `action` ends. */
+const keyOf = ({ uuid, id }: Backup, form: 'stored' | 'decrypted'): string => `${uuid}/${id}/${form}`
+
+/** Keeps the snapshots that this operation passes to `withStored` and `keepDecrypted`, at most until `action` ends. */
 export async function keepingDownloads<T>(operation: Downloader, action: () => Promise<T>): Promise<T> {
   const files = new Map<string, string>()
   kept.set(operation, files)
@@ -30,14 +32,27 @@ export function withStored<T>(
   backup: Backup,
   use: (file: string) => Promise<T>,
 ): Promise<T> {
-  const files = kept.get(operation)
-  const key = `${backup.uuid}/${backup.id}`
-  const known = files?.get(key)
+  const known = kept.get(operation)?.get(keyOf(backup, 'stored'))
   if (known) return use(known)
   return source.withSnapshot(backup, async (stored) => {
-    const file = plainCopyIn(operation.home.dir)
-    // Downloads are in HOLDFAST_HOME. A file on another file system is read from there again.
-    if (files && (await succeeds(link(stored, file)))) files.set(key, file)
+    await keep(operation, keyOf(backup, 'stored'), stored)
     return use(stored)
   })
+}
+
+/** Keeps a decrypted snapshot for its next reader. The caller still removes `file`. */
+export const keepDecrypted = (operation: Downloader, backup: Backup, file: string): Promise<void> =>
+  keep(operation, keyOf(backup, 'decrypted'), file)
+
+/** Moves the kept snapshot to `file`, where the caller may change it. @returns false if there is none */
+export async function takeDecrypted(operation: Downloader, backup: Backup, file: string): Promise<boolean> {
+  const known = kept.get(operation)?.get(keyOf(backup, 'decrypted'))
+  return known !== undefined && succeeds(rename(known, file))
+}
+
+/** Downloads are in HOLDFAST_HOME. A file on another file system is read from there again. */
+async function keep(operation: Downloader, key: string, file: string): Promise<void> {
+  const files = kept.get(operation)
+  const copy = files?.get(key) ?? plainCopyIn(operation.home.dir)
+  if (files && (await succeeds(link(file, copy)))) files.set(key, copy)
 }

@@ -19,7 +19,7 @@ import {
 import { keys } from '../../state/store/keys.ts'
 import { changeRecord } from '../../state/store/store.ts'
 import type { Cluster, Operation } from '../operation.ts'
-import { withStored } from './downloads.ts'
+import { keepDecrypted, takeDecrypted, withStored } from './downloads.ts'
 
 /** A backup's location, and its private key file if the key is not in HOLDFAST_HOME. */
 export interface BackupAccess {
@@ -136,11 +136,19 @@ export async function withPlainSnapshot<T>(
   return withDecrypted(operation, backup, { source: access.source, key, file }, use)
 }
 
-/** @param key see `snapshotKey` */
+interface Decryption {
+  source: BackupSource
+  /** See `snapshotKey`. */
+  key: string | undefined
+  file: string
+  /** `use` only reads the file, and a restore follows, which reuses it. See `keepingDownloads`. */
+  isCheck?: boolean
+}
+
 export async function withDecrypted<T>(
   operation: Pick<Operation, 'home'>,
   backup: Backup,
-  { source, key, file }: { source: BackupSource; key: string | undefined; file: string },
+  { source, key, file, isCheck }: Decryption,
   use: (file: string) => Promise<T>,
 ): Promise<T> {
   if (key === undefined || !backup.encrypted) return withStored(operation, source, backup, use)
@@ -150,9 +158,11 @@ export async function withDecrypted<T>(
       remedy: 'Check the key, or use another backup.',
     })
   try {
-    await withStored(operation, source, backup, (stored) =>
-      unpackSnapshot(key, backup, stored, file).catch((error: unknown) => Promise.reject(failure(error))),
-    )
+    if (!(await takeDecrypted(operation, backup, file)))
+      await withStored(operation, source, backup, (stored) =>
+        unpackSnapshot(key, backup, stored, file).catch((error: unknown) => Promise.reject(failure(error))),
+      )
+    if (isCheck) await keepDecrypted(operation, backup, file)
     return await use(file)
   } finally {
     await rm(file, { force: true })

@@ -56,8 +56,9 @@ export async function refuseUnservable(
   const { cluster, id, etcd } = backup
   const kubernetesVersion = /^\d+\.\d+\.\d+/.exec(backup.kubernetesVersion)?.[0]
   const data = { cluster, name: `backup ${id}`, isMain: etcd === 'main', kubernetesVersion }
+  const decryption = { source, key, file: plainCopyIn(operation.home.dir), isCheck: true }
   await asStep(operation.report, `check-${etcd}`, `Check that ${cluster} can use ${id}`, () =>
-    withDecrypted(operation, backup, { source, key, file: plainCopyIn(operation.home.dir) }, (file) =>
+    withDecrypted(operation, backup, decryption, (file) =>
       refuseUnservableFile(operation.report, { ...data, file }, target),
     ),
   )

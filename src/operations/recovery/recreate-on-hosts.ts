@@ -82,7 +82,7 @@ export async function planOnHosts(
   if (!known.some(({ name }) => pool.includes(name))) await refuseExisting(operation.store, backup)
   const [begun, access] = [
     await storedMaster(operation, backup.cluster),
-    { source, key: privateKey, file: plainCopyIn(operation.home.dir) },
+    { source, key: privateKey, file: plainCopyIn(operation.home.dir), isCheck: true },
   ]
   const plan = await asStep(operation.report, 'hosts', `Check the hosts of ${backup.cluster}`, async () => {
     const data = await withDecrypted(operation, backup, access, async (file) => readBackedUp(file, former))
