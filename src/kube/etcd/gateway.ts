@@ -1,7 +1,7 @@
 import { Agent, type RequestOptions } from 'node:https'
 import { isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
-import type { SecureContext } from 'node:tls'
+import { createSecureContext, type SecureContext } from 'node:tls'
 import { messageOf } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
 import { grpcCall, unimplemented } from '../../base/system/grpc.ts'
@@ -25,7 +25,7 @@ export interface EtcdConnection extends EtcdIdentity {
   lookup?: (host: string) => string | undefined
   /** URL of an HTTPS proxy. */
   proxy?: string | undefined
-  /** Built from the same identity. Avoids reparsing the certificates on every connection attempt. */
+  /** Built from the same identity, for clients that share one. */
   secureContext?: SecureContext
 }
 
@@ -57,19 +57,22 @@ export interface Gateway {
  * after the peer has come back with a new address.
  */
 export function openGateway(connection: EtcdConnection): Gateway {
+  const { ca, cert, key, secureContext } = connection
   const agent = new Agent({
     keepAlive: true,
     maxSockets: 4,
-    ca: connection.ca,
-    cert: connection.cert,
-    key: connection.key,
-    secureContext: connection.secureContext,
+    ca,
+    cert,
+    key,
+    secureContext,
     ...(connection.proxy ? { proxyEnv: { HTTPS_PROXY: connection.proxy } } : {}),
   })
   const defaultTimeoutMs = connection.timeoutMs ?? 5_000
   const limitMs = connection.proxy ? proxiedTimeoutMs : connectTimeoutMs
 
-  const open = (endpoint: string, path: string, body: object | undefined, signal: AbortSignal) => {
+  const open = async (endpoint: string, path: string, body: object | undefined, signal: AbortSignal) => {
+    // Node would build one for every connection attempt, in native memory that triggers no garbage collection.
+    agent.options.secureContext ??= createSecureContext({ ca, cert, key })
     const url = new URL(path, endpoint)
     const name = url.hostname.replace(/^\[|\]$/g, '')
     return sendRequest(url, {
