@@ -88,7 +88,7 @@ async function addBackups(dir: string, cluster: string, file: string, snapshotIn
   const { pem } = await backupPublicKey({ dir })
   const keeper = { backups: backupFolder({ dir }), store: openMemoryStore(), publicPems: [pem] }
   const draft = await encryptSnapshot(keeper, cluster, partsOf(file), `${file}.age`)
-  const about = { cluster, sha256: draft.plainSha256, sizeBytes: (await stat(file)).size }
+  const about = { cluster, sha256: draft.checksums.plain, sizeBytes: (await stat(file)).size }
   for (let hours = 1; hours <= backupCount; hours += 1) {
     await link(draft.file, `${file}.link`)
     const backup = sampleBackup(new Date(Date.now() - hours * 3_600_000), about)

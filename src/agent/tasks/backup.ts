@@ -1,12 +1,14 @@
+import { createReadStream } from 'node:fs'
 import { rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { setFlagsFromString } from 'node:v8'
 import { HoldfastError } from '../../base/errors.ts'
-import { sha256OfFile } from '../../base/exec/local.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import type { EtcdClient, EtcdStatus } from '../../kube/etcd/client.ts'
 import { indexFormat, indexSnapshot } from '../../kube/etcd/snapshot-index.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import { type Backup, backupId, type TakenBackup } from '../../state/backups/backup.ts'
+import { type Backup, backupId, etcdChecksumBytes, type TakenBackup } from '../../state/backups/backup.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'
 import type { EtcdFiles } from '../etcd/client-pki.ts'
@@ -41,6 +43,8 @@ export async function withSnapshot<T>(
   use: (snapshot: Snapshot, file: string) => Promise<T>,
   send: Send = () => undefined,
 ): Promise<T> {
+  // A large snapshot would load V8's top-tier compiler, which takes 5 MB, and indexes it no faster than Maglev does.
+  setFlagsFromString('--no-turbofan')
   const chosen = await chooseMember(members, etcd)
   const { client, seat, status } = chosen
   const file = join(folders.state, `backup-${etcd}.db`)
@@ -133,6 +137,12 @@ async function describe(
 ): Promise<Pick<Backup, 'sizeBytes' | 'sha256' | 'revision' | 'storageVersion'>> {
   const status = await command('etcdutl', ['snapshot', 'status', file, '--write-out=json'], { timeoutMs })
   const { revision, version } = JSON.parse(status) as { revision: number; version?: string }
-  const [{ size }, sha256] = await Promise.all([stat(file), sha256OfFile(file)])
-  return { sizeBytes: size, sha256, revision, ...(version && { storageVersion: version }) }
+  return { ...(await describeSnapshot(file)), revision, ...(version && { storageVersion: version }) }
+}
+
+/** Reads only etcd's own checksum. The test restore verifies it, and so does the process that encrypts the file. */
+export async function describeSnapshot(file: string): Promise<Pick<TakenBackup, 'sizeBytes' | 'sha256'>> {
+  const { size } = await stat(file)
+  const checksum = await buffer(createReadStream(file, { start: size - etcdChecksumBytes }))
+  return { sizeBytes: size, sha256: checksum.toString('hex') }
 }

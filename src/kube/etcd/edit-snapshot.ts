@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { type FileHandle, open } from 'node:fs/promises'
 import { setImmediate } from 'node:timers/promises'
+import { etcdChecksumBytes } from '../../state/backups/backup.ts'
 import { keyValueFields } from './bolt.ts'
 import { readRevisions } from './database.ts'
 import { parseMessage } from './protobuf.ts'
@@ -17,7 +18,6 @@ export interface Edit {
   after: Buffer
 }
 
-const hashBytes = 32
 const sectorBytes = 512
 const chunkBytes = 2 ** 20
 const revisionsPerTurn = 500
@@ -45,12 +45,13 @@ export async function findEdits(
 export async function applyEdits(path: string, edits: readonly Edit[]): Promise<void> {
   const file = await open(path, 'r+')
   try {
-    const end = (await file.stat()).size - hashBytes
+    const end = (await file.stat()).size - etcdChecksumBytes
     if (end % sectorBytes !== 0) return
     const { hash, found } = await scan(file, end, edits)
-    if (!hash.equals((await file.read(Buffer.alloc(hashBytes), 0, hashBytes, end)).buffer)) return
+    if (!hash.equals((await file.read(Buffer.alloc(etcdChecksumBytes), 0, etcdChecksumBytes, end)).buffer))
+      return
     for (const [at, { after }] of found) await file.write(after, 0, after.length, at)
-    await file.write((await scan(file, end, [])).hash, 0, hashBytes, end)
+    await file.write((await scan(file, end, [])).hash, 0, etcdChecksumBytes, end)
   } finally {
     await file.close()
   }

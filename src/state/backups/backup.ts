@@ -49,8 +49,13 @@ export interface Backup {
   onMaster?: string
 }
 
+/** etcd ends a snapshot with the SHA-256 of the bytes before it (etcdutl/snapshot/v3_snapshot.go). */
+export const etcdChecksumBytes = 32
+
 /** A backup that has not been stored yet. */
 export interface TakenBackup extends Backup {
+  /** etcd's own checksum at the end of the snapshot. Older agents send that of the whole file, which is stored. */
+  sha256: string
   /** The serialized `SnapshotIndex`. It has names in it, so it is only stored encrypted. */
   snapshotIndex?: string | undefined
 }

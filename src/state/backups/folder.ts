@@ -75,8 +75,8 @@ export function backupsInFolder(root: string): FolderStore {
       const file = await stat(fileOf(backup, 'snapshot')).catch(ignoreErrno('ENOENT'))
       return file?.nlink === 1 ? file.size : 0
     },
-    async add(backup, file, sealed) {
-      await verify(backup, file)
+    async add(backup, file, sealed, hashed) {
+      await verify(backup, file, hashed)
       if ((await readIfThere(fileOf(backup, 'record'))) !== undefined) throw backupExists(backup)
       try {
         makeFolder(folderOf(backup))
@@ -167,7 +167,7 @@ export function diskFullError(location: string, error: unknown): HoldfastError |
   })
 }
 
-async function verify(backup: Backup, file: string): Promise<void> {
-  const found = await sha256OfFile(file).catch(ignoreErrno('ENOENT'))
+async function verify(backup: Backup, file: string, hashed?: string): Promise<void> {
+  const found = hashed ?? (await sha256OfFile(file).catch(ignoreErrno('ENOENT')))
   refuseDamagedFile(backup, found, file)
 }

@@ -9,9 +9,9 @@ import type { StateStore } from '../store/store.ts'
 import { derivedKey, publicHalfOf } from './age.ts'
 import type { Backup, Encrypted, TakenBackup } from './backup.ts'
 import { NotCopiedError } from './mirrored.ts'
-import { packSnapshot } from './snapshot-file.ts'
+import { packSnapshot, type SnapshotChecksums } from './snapshot-file.ts'
 import { type ClusterState, readState, recordIn, sealState } from './state.ts'
-import { type BackupStore, refuseDamaged } from './store.ts'
+import { type BackupStore, backupCorrupt } from './store.ts'
 
 export interface Keeper {
   backups: BackupStore
@@ -25,7 +25,7 @@ export interface Keeper {
 /** An encrypted snapshot that has not been added as a backup yet. */
 export interface Draft {
   file: string
-  plainSha256: string
+  checksums: SnapshotChecksums
   encrypted: Encrypted
 }
 
@@ -52,11 +52,11 @@ export async function encryptSnapshot(
   const [own = clusterKey] = secretsKeysIn(await readState(store, cluster))
   const recipients = own ? [...publicPems, publicHalfOf(derivedKey(own.secret))] : publicPems
   try {
-    const { plain, stored: sha256 } = await packSnapshot(recipients, snapshot, file)
+    const { stored: sha256, ...checksums } = await packSnapshot(recipients, snapshot, file)
     const { size } = await stat(file)
     return {
       file,
-      plainSha256: plain,
+      checksums,
       encrypted: { sha256, sizeBytes: size, compression: 'zstd', ...(own && { secretsKey: own.name }) },
     }
   } catch (error) {
@@ -72,7 +72,7 @@ export async function encryptSnapshot(
 export async function keepDraft(
   { backups, store, publicPems }: Keeper,
   { snapshotIndex, ...taken }: TakenBackup,
-  { file, plainSha256, encrypted }: Draft,
+  { file, checksums, encrypted }: Draft,
 ): Promise<Backup> {
   const { cluster, id } = taken
   try {
@@ -84,19 +84,24 @@ export async function keepDraft(
         remedy: 'Take another backup.',
       })
     }
-    // In the local cloud, the agent hashed its own file and sent it here.
-    refuseDamaged(taken, plainSha256, file)
+    // What was encrypted must be what the agent has verified. In the local cloud, it came through a socket.
+    // The size matters too: a file that has lost etcd's checksum hashes to exactly that value.
+    const { plain, etcd, sizeBytes } = checksums
+    if (sizeBytes !== taken.sizeBytes || ![etcd, plain].includes(taken.sha256))
+      throw backupCorrupt(taken, file)
     const declared = recordIn(state, keys.clusterSpec)
     const spec =
       declared === undefined ? undefined : parseStoredCluster(declared, keys.clusterSpec(cluster)).spec
     const backup: Backup = {
       ...(taken.etcd === 'main' && { secretsKeys: names }),
       ...taken,
+      sha256: plain,
       retention: spec?.backups?.retention && retentionOf(spec),
       encrypted,
     }
+    const sealed = await sealState(state, backup, publicPems, snapshotIndex)
     // The caller of a manual backup needs it even without its copy. Agents report the failure of a scheduled one.
-    return await backups.add(backup, file, await sealState(state, backup, publicPems, snapshotIndex)).then(
+    return await backups.add(backup, file, sealed, encrypted.sha256).then(
       () => backup,
       (error: unknown) =>
         backup.manual && error instanceof NotCopiedError

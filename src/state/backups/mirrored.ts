@@ -61,9 +61,9 @@ export function mirrored(
       }
       return [...all.values()].sort(byAge)
     },
-    async add(backup, file, state) {
-      await own.add(backup, file, state)
-      await destination.add(backup, file, state).catch((cause: unknown) => {
+    async add(backup, ...rest) {
+      await own.add(backup, ...rest)
+      await destination.add(backup, ...rest).catch((cause: unknown) => {
         throw new NotCopiedError(backup, destination.location, cause)
       })
     },

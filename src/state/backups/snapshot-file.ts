@@ -3,7 +3,7 @@ import { type FileHandle, open, rm } from 'node:fs/promises'
 import { constants, createZstdCompress, createZstdDecompress } from 'node:zlib'
 import { through } from '../../base/through.ts'
 import { decrypt, encrypt } from './age.ts'
-import type { Backup } from './backup.ts'
+import { type Backup, etcdChecksumBytes } from './backup.ts'
 
 /* A stored snapshot is compressed with zstd, and then encrypted with age. Only a small part is in memory at a time. */
 
@@ -11,16 +11,44 @@ type Parts = AsyncIterable<Buffer>
 
 const chunkSize = 256 * 1024
 
+/** The hashes are SHA-256, in hexadecimal. */
+export interface SnapshotChecksums {
+  sizeBytes: number
+  /** Of the whole snapshot. */
+  plain: string
+  /** etcd's own at the end of the snapshot. Undefined unless it matches the bytes before it. */
+  etcd: string | undefined
+}
+
+/** Computes both checksums in one pass, by holding back the last bytes. */
+function snapshotHash(): { update(part: Buffer): void; digest(): SnapshotChecksums } {
+  const hash = createHash('sha256')
+  let [end, sizeBytes] = [Buffer.alloc(0), 0]
+  return {
+    update(part) {
+      const last = Buffer.concat([end, part.subarray(-etcdChecksumBytes)])
+      hash.update(last.subarray(0, -etcdChecksumBytes))
+      hash.update(part.subarray(0, -etcdChecksumBytes))
+      end = last.subarray(-etcdChecksumBytes)
+      sizeBytes += part.length
+    },
+    digest() {
+      const etcd = hash.copy().digest().equals(end) ? end.toString('hex') : undefined
+      return { sizeBytes, etcd, plain: hash.update(end).digest('hex') }
+    },
+  }
+}
+
 /**
  * Any one of the keys can decrypt the file.
- * @returns the SHA-256 of what it read and of what it wrote
+ * @returns the checksums of what it read, and the SHA-256 of what it wrote
  */
 export async function packSnapshot(
   publicPems: readonly string[],
   snapshot: Parts,
   file: string,
-): Promise<Record<'plain' | 'stored', string>> {
-  const [read, written] = [createHash('sha256'), createHash('sha256')]
+): Promise<SnapshotChecksums & { stored: string }> {
+  const [read, written] = [snapshotHash(), createHash('sha256')]
   // A master takes a backup every few minutes, so CPU time matters more than the last few percent.
   const params = { [constants.ZSTD_c_compressionLevel]: 1, [constants.ZSTD_c_checksumFlag]: 1 }
   const compressed = through(createZstdCompress({ chunkSize, params }), snapshot, (part) => read.update(part))
@@ -32,7 +60,7 @@ export async function packSnapshot(
     }
     await stored.sync()
   })
-  return { plain: read.digest('hex'), stored: written.digest('hex') }
+  return { ...read.digest(), stored: written.digest('hex') }
 }
 
 /** @throws if the key is wrong or the file was changed. */

@@ -18,10 +18,11 @@ export interface BackupStore {
    * Stores a local file as the backup's snapshot. The caller may remove the file afterwards, but not change it.
    * @param state the encrypted copy of the state store, see `state.ts`. Without it, the backup cannot restore a
    * cluster whose state store is lost.
+   * @param hashed the file's SHA-256, if the caller has just computed it. The store then need not read the file again.
    * @throws HoldfastError `backup-damaged` unless the checksum is right, `backup-exists`, `backups-full`; and
    * `NotCopiedError` if it is stored, but its copy at the destination is not
    */
-  add(backup: Backup, file: string, state?: string): Promise<void>
+  add(backup: Backup, file: string, state?: string, hashed?: string): Promise<void>
   /** Removes the record first, so that an interruption leaves no corrupt backup. */
   remove(backup: Backup): Promise<void>
   /**
@@ -54,15 +55,17 @@ export const abandonedMs = 24 * 3_600_000
 export const backupExists = ({ id, cluster }: Backup): HoldfastError =>
   new HoldfastError('backup-exists', `Backup ${id} of ${cluster} already exists`)
 
-/** Like `refuseDamaged`, for the stored file, which may be encrypted. */
-export const refuseDamagedFile = (backup: Backup, found: string | undefined, at: string): void =>
-  refuseDamaged({ ...backup, ...backup.encrypted }, found, at)
-
-/** @param found the snapshot's checksum; undefined if there is no snapshot */
-export function refuseDamaged({ id, cluster, sha256 }: Backup, found: string | undefined, at: string): void {
-  if (found === sha256) return
-  const what = found === undefined ? 'has no snapshot' : 'is corrupt: its checksum does not match'
-  throw new HoldfastError('backup-damaged', `Backup ${id} of ${cluster} ${what} (${at})`, {
+export const backupCorrupt = (
+  { id, cluster }: Backup,
+  at: string,
+  what = 'is corrupt: its checksum does not match',
+): HoldfastError =>
+  new HoldfastError('backup-damaged', `Backup ${id} of ${cluster} ${what} (${at})`, {
     remedy: `Use another backup. List them with \`holdfast backup list ${cluster}\`.`,
   })
+
+/** @param found the checksum of the stored file, which may be encrypted; undefined if there is none */
+export function refuseDamagedFile(backup: Backup, found: string | undefined, at: string): void {
+  if (found === undefined) throw backupCorrupt(backup, at, 'has no snapshot')
+  if (found !== (backup.encrypted ?? backup).sha256) throw backupCorrupt(backup, at)
 }

@@ -21,7 +21,7 @@ test("a master's snapshot index is stored, and only encrypted", async () => {
   const file = join(bench.home.dir, 'snapshot.db')
   await writeFile(file, 'etcd')
   const taken = {
-    ...sampleBackup(new Date(), { cluster: 'c', sha256: await sha256OfFile(file) }),
+    ...sampleBackup(new Date(), { cluster: 'c', sizeBytes: 4, sha256: await sha256OfFile(file) }),
     snapshotIndex: 'secret-project',
   }
 

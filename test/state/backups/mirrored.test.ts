@@ -22,6 +22,7 @@ async function stores() {
     await writeFile(file, 'data')
     const taken = sampleBackup(new Date(Date.now() - daysAgo * 86_400_000), {
       sha256: sha256Of('data'),
+      sizeBytes: 4,
       ...change,
     })
     return keepBackup(

@@ -76,15 +76,16 @@ const stateOf = async ({ backup, host, folder, hasState }: RemoteBackup): Promis
 async function withDownload<T>(
   home: Pick<Home, 'dir'>,
   { backup, host, folder }: RemoteBackup,
-  use: (file: string) => Promise<T>,
+  use: (file: string, sha256: string) => Promise<T>,
 ): Promise<T> {
   makeFolder(home.dir)
   const scratch = await mkdtemp(join(home.dir, 'backup-'))
   const [file, remote] = [join(scratch, 'snapshot'), `${folder}/${filesOf(backup).snapshot}`]
   try {
     await download(host, remote, file, { compresses: !backup.encrypted })
-    refuseDamagedFile(backup, await sha256OfFile(file), `${remote} on ${host.name}`)
-    return await use(file)
+    const sha256 = await sha256OfFile(file)
+    refuseDamagedFile(backup, sha256, `${remote} on ${host.name}`)
+    return await use(file, sha256)
   } finally {
     await rm(scratch, { recursive: true, force: true })
   }
@@ -176,7 +177,7 @@ export async function fetchNewBackup(
   const found = { backup, host, folder: `${outbox}/${backup.cluster}/${backup.uuid}`, hasState: true }
   try {
     const state = await stateOf(found)
-    await withDownload(home, found, (file) => backupFolder(home).add(backup, file, state))
+    await withDownload(home, found, (file, sha256) => backupFolder(home).add(backup, file, state, sha256))
     return backup
   } finally {
     await host
