@@ -21,6 +21,12 @@ const goals: Record<string, Record<string, number>> = {
   replacement: { Holdfast: 0.8 },
   // That commit neither compares applications nor takes a backup first.
   upgrade: { Holdfast: 1.2 },
+  'large-backups': {
+    'CPU time of Holdfast': 0.8,
+    '`backup create`': noSlower,
+    'the same until all masters are healthy': noSlower,
+  },
+  download: { 'CPU time per downloaded GB': 0.25 },
   conversion: { Holdfast: 0.85 },
   'hosts-scale': { '`validate --quick`': 0.5 },
 }

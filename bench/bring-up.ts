@@ -1,5 +1,5 @@
 import { withKubeadmCluster } from './kubeadm.ts'
-import { type Measurement, ratio } from './measurement.ts'
+import { besidePeer, type Measurement } from './measurement.ts'
 import { timeUp, warmUp } from './time-up.ts'
 
 /** Compares `up` with plain kubeadm. The two alternate, so that both see the same noise. */
@@ -36,7 +36,7 @@ export const bringUp: Measurement = {
         judged: 'median',
       },
       { name: 'plain kubeadm, machines already booted', unit: 's', values: theirs, judged: 'median' },
-      ratio('ratio of the medians, Holdfast to kubeadm', ours, theirs, 0.4),
+      besidePeer('ratio of the medians, Holdfast to kubeadm', ours, theirs),
     ]
   },
 }

@@ -6,6 +6,7 @@ import { openComparer } from '../src/operations/baseline/workloads.ts'
 
 /** As many workloads as a drain moves from a node with 40 pods. */
 const moved = 40
+const podsPerWorkload = 5
 
 const api = await fromKubeconfig(process.argv[2] ?? '')
 const beganMs = performance.now()
@@ -16,7 +17,8 @@ const recovered = new Set<string>()
 await comparer.poll(api, { workloads }, recovered, false)
 const comparedMs = performance.now()
 api.close()
-if (recovered.size !== 4_000) throw new Error(`${recovered.size} workloads were compared`)
+if (recovered.size !== Number(process.argv[3]) / podsPerWorkload)
+  throw new Error(`${recovered.size} workloads were compared`)
 process.stdout.write(
   JSON.stringify({
     recordSeconds: (recordedMs - beganMs) / 1000,

@@ -7,6 +7,7 @@ import { type Home, resolveHome } from '../src/base/system/home.ts'
 import { retry } from '../src/base/until.ts'
 import type { CheckResult } from '../src/control-plane/checks/check.ts'
 import type { HostSpec } from '../src/spec/types.ts'
+import { kubectl, sh } from '../test/e2e/support/administrator.ts'
 import { startHosts, stopHosts, type TestHost } from '../test/e2e/support/ssh-hosts.ts'
 import type { Bench, CommandRun } from './measurement.ts'
 import { openBench } from './open-bench.ts'
@@ -60,6 +61,24 @@ export async function withHosts<T>(
     }
   } finally {
     await clear()
+  }
+}
+
+export const adopt = ({ holdfast, cluster }: Bench, { address, ssh }: TestHost): Promise<unknown> =>
+  holdfast([
+    ...['host', 'adopt', `root@${address}`, `--identity=${ssh.identityFile}`],
+    ...[`--name=${cluster}`, '--accept-new-host-keys'],
+  ])
+
+/** How much etcd data the large input of a measurement on hosts has. */
+export const filledMb = 100
+const objectBytes = 750_000
+
+/** Adds ConfigMaps of random data, with the master's own kubectl. */
+export async function fillThrough(master: TestHost, megabytes = filledMb): Promise<void> {
+  for (let index = 0; index * objectBytes < megabytes * 1e6; index += 1) {
+    await sh(master, `head -c ${objectBytes} /dev/urandom >/root/filling`)
+    await kubectl(master, 'create', 'configmap', `filling-${index}`, '--from-file=/root/filling')
   }
 }
 

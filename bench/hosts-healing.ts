@@ -252,7 +252,7 @@ function figuresOf(rounds: readonly Round[], theirs: number[]): Figure[] {
   })
   const ours = swaps.map(({ seconds }) => seconds)
   return [
-    ...besideKubeadm('from the end of the wait to full recovery', ours, theirs, 0.6),
+    ...besideKubeadm('from the end of the wait to full recovery', ours, theirs),
     {
       name: 'Holdfast, from the end of the wait until the failed member is removed',
       unit: 's',

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { withConvertedCluster } from './conversion.ts'
 import { withKubeadmCluster } from './kubeadm.ts'
-import { type Bench, type Figure, type Measurement, ratio } from './measurement.ts'
+import { type Bench, besidePeer, type Figure, type Measurement, ratio } from './measurement.ts'
 import { busiest, eventsProgram, secondsByProgram, workloadsProgram } from './processor.ts'
 
 /** A new cluster takes its first backup after a minute, and its agents poll more often at first. */
@@ -31,12 +31,6 @@ const share = (name: string, rounds: readonly Usage[], part: keyof Usage = 'clus
   judged: 'median',
 })
 
-const compared = (ours: Figure, theirs: Figure, atMost: number): Figure[] => [
-  ours,
-  theirs,
-  ratio('ratio of the medians', ours.values, theirs.values, atMost),
-]
-
 /** One after the other, because two clusters would share the processors' caches. */
 export const idle: Measurement = {
   name: 'idle',
@@ -59,9 +53,12 @@ export const idle: Measurement = {
       await bench.ensureCluster()
       ours.push(await idleUsage(bench, 'Holdfast'))
     }
+    const [own, equal] = [share('Holdfast', ours), share('kubeadm with the same containerd settings', tuned)]
     return [
-      ...compared(share('Holdfast', ours), share('kubeadm', theirs), 1.1),
-      share('kubeadm with Holdfast’s containerd settings', tuned),
+      own,
+      equal,
+      besidePeer('ratio of the medians', own.values, equal.values),
+      share('kubeadm with containerd’s defaults', theirs),
       share('in addition: the events etcd', ours, 'events'),
       share('in addition: add-ons', ours, 'addons'),
     ]
@@ -87,7 +84,8 @@ export const idleConverted: Measurement = {
         await systemctl('stop')
         theirs.push(await idleUsage(bench, 'without Holdfast'))
       }
-      return compared(share('with Holdfast', ours), share('without Holdfast', theirs), 1.15)
+      const [own, without] = [share('with Holdfast', ours), share('without Holdfast', theirs)]
+      return [own, without, ratio('ratio of the medians', own.values, without.values, 1.15)]
     })
   },
 }

@@ -14,8 +14,6 @@ const configuration = '/root/kubeadm.yaml'
 export interface KubeadmCluster extends BareMachines {
   /** From the first command until it worked. The machines had booted already. */
   upSeconds: number
-  /** The two control-plane joins. */
-  joinSeconds: number
   kubectl(...words: string[]): Promise<void>
   join(machine: KubeadmMachine): Promise<void>
   /** Until the apiserver of this master is ready, and its node. */
@@ -56,14 +54,14 @@ export async function withKubeadmCluster<T>(
     bench.say(
       `kubeadm: init and joins done at ${times.map((time) => time.toFixed(1)).join(', ')} s, all at ${upSeconds.toFixed(1)} s`,
     )
-    return action({ ...cluster, upSeconds, joinSeconds: (times[2] ?? Number.NaN) - (times[0] ?? Number.NaN) })
+    return action({ ...cluster, upSeconds })
   })
 }
 
 function commandsOn(
   first: KubeadmMachine,
   facts: KubeadmFacts,
-): Omit<KubeadmCluster, keyof BareMachines | 'upSeconds' | 'joinSeconds'> {
+): Omit<KubeadmCluster, keyof BareMachines | 'upSeconds'> {
   // The first master is the endpoint, so the API is away while its apiserver restarts.
   const kubectl = async (...words: string[]): Promise<void> => {
     const command = ['kubectl', '--kubeconfig=/etc/kubernetes/admin.conf', ...words] as const

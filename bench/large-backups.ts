@@ -10,7 +10,8 @@ import { fromKubeconfig } from '../src/kube/api/api.ts'
 import { ignoreKubeReason } from '../src/kube/api/api-transport.ts'
 import type { MemberStatus } from '../src/kube/etcd/view.ts'
 import type { Backup } from '../src/state/backups/backup.ts'
-import { type Bench, type Figure, type Measurement, median } from './measurement.ts'
+import { type Bench, besidePeer, type Figure, inSeconds, type Measurement, median } from './measurement.ts'
+import { withOwnSeconds } from './processor.ts'
 
 const [smallMb, largeMb] = [100, 1_000]
 const objectBytes = 750_000
@@ -20,12 +21,15 @@ interface Sample {
   sizeMb: number
   backupSeconds: number
   agentMb: number
-  saveSeconds: number
-  etcdutlSeconds: number
+  backupCpuSeconds: number
+  stockBackupSeconds: number
+  stockRestoreSeconds: number
   openSeconds: number
   diffMb: number
+  dataSeconds: number
   apiSeconds: number
   restoreSeconds: number
+  restoreCpuSeconds: number
 }
 
 /** The same cluster with little and with much data. It is deleted at the end, because it would slow other measurements down. */
@@ -73,28 +77,32 @@ function figuresOf(upSeconds: number, [small, large]: [Sample, Sample]): Figure[
   const flat = (name: string, field: keyof Sample): Figure => ratio(`growth of ${name}`, growth(field), 1.15)
   return [
     { name: '`up`', unit: 's', values: [upSeconds], judged: 'worst' },
-    both('`etcdctl snapshot save`', 's', 'saveSeconds'),
-    both('`etcdutl snapshot restore`', 's', 'etcdutlSeconds'),
+    both('a verified, encrypted backup with etcd’s tools', 's', 'stockBackupSeconds'),
+    both('restoring it on three masters with etcd’s tools', 's', 'stockRestoreSeconds'),
     both('`backup create`', 's', 'backupSeconds'),
-    both('`etcd restore --no-backup` until the API responds', 's', 'apiSeconds'),
+    both('`etcd restore --no-backup` until the data is in place', 's', 'dataSeconds'),
+    both('the same until the API responds', 's', 'apiSeconds'),
     both('the same until all masters are healthy', 's', 'restoreSeconds'),
     both('the first `backup kubectl`', 's', 'openSeconds'),
     both('peak memory of the agent’s largest process', 'MB', 'agentMb'),
     both('peak anonymous memory of `backup diff` and its servers', 'MB', 'diffMb'),
+    inSeconds('CPU time of Holdfast’s processes in `backup create`, with 1 GB', [large.backupCpuSeconds]),
+    inSeconds('CPU time of Holdfast’s processes in `etcd restore`, with 1 GB', [large.restoreCpuSeconds]),
     overSize('backup time', 'backupSeconds'),
     overSize('restore time', 'restoreSeconds'),
     overSize('snapshot load time', 'openSeconds'),
     flat('the agent’s memory', 'agentMb'),
     flat('the memory of `backup diff`', 'diffMb'),
-    ratio(
-      'backup of 1 GB, relative to `snapshot save` plus `snapshot restore`',
-      large.backupSeconds / (large.saveSeconds + large.etcdutlSeconds),
-      1.7,
+    besidePeer('backup of 1 GB, relative to etcd’s tools', [large.backupSeconds], [large.stockBackupSeconds]),
+    besidePeer(
+      'restore of 1 GB until the data is in place, relative to etcd’s tools',
+      [large.dataSeconds],
+      [large.stockRestoreSeconds],
     ),
     ...[small, large].map((one) =>
       ratio(
-        `restore of ${one === small ? '100 MB' : '1 GB'}, relative to \`up\` plus \`etcdutl snapshot restore\``,
-        one.restoreSeconds / (upSeconds + one.etcdutlSeconds),
+        `restore of ${one === small ? '100 MB' : '1 GB'}, relative to \`up\` plus etcd’s tools`,
+        one.restoreSeconds / (upSeconds + one.stockRestoreSeconds),
         2,
       ),
     ),
@@ -122,11 +130,12 @@ async function measure(bench: Bench): Promise<Sample> {
   const { cluster } = bench
   await bench.holdfast(['validate', 'cluster', cluster, '--quick', '--wait', '10m'], { timeoutMs })
   // In turns, because the first one may have to read the member's data from the disk.
-  const [first, stock, second] = [await backUp(bench), await saveAndRestore(bench), await backUp(bench)]
+  const [first, stock, second] = [await backUp(bench), await withEtcdTools(bench), await backUp(bench)]
   const { id, sizeBytes } = second.backup
   return {
     sizeMb: sizeBytes / 1e6,
     backupSeconds: median([first.seconds, second.seconds]),
+    backupCpuSeconds: median([first.ownSeconds, second.ownSeconds]),
     agentMb: Math.max(first.agentMb, second.agentMb),
     ...stock,
     ...(await openAndDiff(bench, id)),
@@ -134,37 +143,65 @@ async function measure(bench: Bench): Promise<Sample> {
   }
 }
 
-async function backUp(bench: Bench): Promise<{ backup: Backup; seconds: number; agentMb: number }> {
-  const taking = bench.holdfast(['backup', 'create', bench.cluster, '-o', 'json'], { timeoutMs })
+async function backUp(
+  bench: Bench,
+): Promise<{ backup: Backup; seconds: number; ownSeconds: number; agentMb: number }> {
+  const words = ['backup', 'create', bench.cluster, '-o', 'json']
+  const taking = withOwnSeconds(() => bench.holdfast(words, { timeoutMs }))
   // Machines share this host's kernel, so their processes are in its /proc. Backups run in a process of their own.
   const agentMb = await peakMb(taking, 'VmHWM', Math.max, async (pid) =>
     (await readProc(pid, 'cmdline')).includes('agent.cjs\0backup'),
   )
-  const { stdout, seconds } = await taking
-  return { backup: (JSON.parse(stdout) as [Backup])[0], seconds, agentMb }
+  const { stdout, seconds, ownSeconds } = await taking
+  return { backup: (JSON.parse(stdout) as [Backup])[0], seconds, ownSeconds, agentMb }
 }
 
-/** etcd's own programs, on a follower. */
-async function saveAndRestore(bench: Bench): Promise<Pick<Sample, 'saveSeconds' | 'etcdutlSeconds'>> {
+const etcdctl = [
+  `etcdctl --endpoints=https://127.0.0.1:${ports.etcd.main.client}`,
+  `--cacert=${etcdFiles.ca} --cert=${etcdFiles.clientCert} --key=${etcdFiles.clientKey}`,
+].join(' ')
+const cipher = 'openssl enc -chacha20 -pbkdf2 -pass pass:bench'
+const save = `${etcdctl} snapshot save db
+${cipher} -in db | tee stored | sha256sum >sum
+sync stored`
+
+/** Holdfast's steps with etcd's own programs, and openssl. The machines have no zstd, so nothing is compressed. */
+const stockScripts = {
+  backUp: `${etcdctl} --command-timeout=30m endpoint hashkv
+${save}
+etcdutl snapshot status db
+etcdutl snapshot restore db --data-dir=data
+etcdutl hashkv data/member/snap/db
+rm -r db data`,
+  fetch: `${save}; rm db`,
+  restore: `sha256sum --check sum <stored
+${cipher} -d -in stored -out db
+etcdutl snapshot restore db --data-dir=data
+sync --file-system data`,
+}
+
+/** The backup is taken on a follower. All masters restore at the same time, each from a copy that it already has. */
+async function withEtcdTools(
+  bench: Bench,
+): Promise<Pick<Sample, 'stockBackupSeconds' | 'stockRestoreSeconds'>> {
   const { stdout } = await bench.holdfast(['etcd', 'status', bench.cluster, '-o', 'json'])
-  const { machine = '' } =
-    (JSON.parse(stdout) as MemberStatus[]).find(
-      ({ etcd, state }) => etcd === 'main' && state === 'follower',
-    ) ?? {}
-  const secondsOf = async (...words: string[]): Promise<number> =>
-    (await bench.holdfast(['shell', '--cluster', bench.cluster, machine, '--', ...words], { timeoutMs }))
-      .seconds
-  const [file, folder] = ['/var/lib/holdfast/bench.db', '/var/lib/holdfast/bench']
-  const connection = [
-    `--endpoints=https://127.0.0.1:${ports.etcd.main.client}`,
-    ...[`--cacert=${etcdFiles.ca}`, `--cert=${etcdFiles.clientCert}`, `--key=${etcdFiles.clientKey}`],
-  ]
-  const shellSeconds = await secondsOf('true')
-  const saveSeconds = (await secondsOf('etcdctl', ...connection, 'snapshot', 'save', file)) - shellSeconds
-  const etcdutlSeconds =
-    (await secondsOf('etcdutl', 'snapshot', 'restore', file, `--data-dir=${folder}`)) - shellSeconds
-  await secondsOf('rm', '-r', file, folder)
-  return { saveSeconds, etcdutlSeconds }
+  const members = (JSON.parse(stdout) as MemberStatus[]).filter(({ etcd }) => etcd === 'main')
+  const follower = members.filter(({ state }) => state === 'follower').slice(0, 1)
+  const folder = '/var/lib/holdfast/bench'
+  async function secondsOn(some: readonly MemberStatus[], script: string): Promise<number> {
+    const words = ['--', 'sh', '-ec', `mkdir -p ${folder}; cd ${folder}; ${script}`]
+    const runs = some.map(({ machine = '' }) =>
+      bench.holdfast(['shell', '--cluster', bench.cluster, machine, ...words], { timeoutMs }),
+    )
+    return Math.max(...(await Promise.all(runs)).map(({ seconds }) => seconds))
+  }
+  const withoutShell = async (some: readonly MemberStatus[], script: string): Promise<number> =>
+    (await secondsOn(some, script)) - (await secondsOn(some, 'true'))
+  const stockBackupSeconds = await withoutShell(follower, stockScripts.backUp)
+  for (const member of members) if (!follower.includes(member)) await secondsOn([member], stockScripts.fetch)
+  const stockRestoreSeconds = await withoutShell(members, stockScripts.restore)
+  await secondsOn(members, `rm -r ${folder}`)
+  return { stockBackupSeconds, stockRestoreSeconds }
 }
 
 /** etcd maps its file, and the kernel takes those pages back as it needs them. So only anonymous memory counts. */
@@ -184,12 +221,22 @@ async function openAndDiff(bench: Bench, id: string): Promise<Pick<Sample, 'open
   return { openSeconds: seconds, diffMb }
 }
 
-/** The command ends later, after it has backed up the restored data. */
-async function restore(bench: Bench, id: string): Promise<Pick<Sample, 'apiSeconds' | 'restoreSeconds'>> {
+/** The command ends later, after it has backed up the restored data. Its CPU time includes that. */
+async function restore(
+  bench: Bench,
+  id: string,
+): Promise<Pick<Sample, 'dataSeconds' | 'apiSeconds' | 'restoreSeconds' | 'restoreCpuSeconds'>> {
   const words = ['etcd', 'restore', id, '--cluster', bench.cluster, '--no-backup', '--yes']
-  const { stderr, secondsUntil } = await bench.holdfast(words, { timeoutMs })
+  const { stderr, secondsUntil, ownSeconds } = await withOwnSeconds(() =>
+    bench.holdfast(words, { timeoutMs }),
+  )
   bench.say(stderr)
-  return { apiSeconds: secondsUntil('Wait for the cluster'), restoreSeconds: secondsUntil('is ready again') }
+  return {
+    dataSeconds: secondsUntil('Wait for the API'),
+    apiSeconds: secondsUntil('Wait for the cluster'),
+    restoreSeconds: secondsUntil('is ready again'),
+    restoreCpuSeconds: ownSeconds,
+  }
 }
 
 const readProc = (pid: string, name: string): Promise<string> =>

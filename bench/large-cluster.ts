@@ -57,8 +57,7 @@ async function measure(bench: Bench, api: KubeApi): Promise<Figure[]> {
     values: peaks.map((one) => one[of]),
     judged: 'worst',
   })
-  const growth = (peaks: Peaks[], index: number): number =>
-    (peaks[index]?.workloads ?? Number.NaN) - (empty[index]?.workloads ?? Number.NaN)
+  const growth = large.map(({ workloads }, index) => workloads - (empty[index]?.workloads ?? Number.NaN))
   return [
     megabytes('agent, peak without the objects', empty, 'agent'),
     { ...megabytes('agent, peak at full scale', large, 'agent'), atMost: 90 },
@@ -66,11 +65,11 @@ async function measure(bench: Bench, api: KubeApi): Promise<Figure[]> {
     megabytes('workloads process, peak at 10% scale', small, 'workloads'),
     megabytes('workloads process, peak at full scale', large, 'workloads'),
     {
-      name: 'workloads process, growth at full scale vs. 10% scale',
-      unit: 'times',
-      values: machines.map((_, index) => growth(large, index) / Math.max(growth(small, index), 1)),
+      name: 'workloads process, growth at full scale',
+      unit: 'MB',
+      values: growth,
       judged: 'worst',
-      atMost: 10,
+      atMost: 30,
     },
   ]
 }

@@ -4,10 +4,10 @@ import { sh, withEtcdctl } from '../test/e2e/support/administrator.ts'
 import { kubeadmCluster, kubeadmInit } from '../test/e2e/support/kubeadm-cluster.ts'
 import { allowOnBridge, reinstallHost, type TestHost } from '../test/e2e/support/ssh-hosts.ts'
 import { startMinio } from '../test/soak/destinations/servers.ts'
-import { withHosts } from './hosts-cluster.ts'
-import { type Bench, type Measurement, ratio } from './measurement.ts'
+import { filledMb, fillThrough, withHosts } from './hosts-cluster.ts'
+import { type Bench, besidePeer, type CommandRun, inSeconds, type Measurement, ratio } from './measurement.ts'
 import { protection, useAccessKey } from './protect.ts'
-import { quietDisk } from './quiet-disk.ts'
+import { quietDisk, timed } from './quiet-disk.ts'
 
 export const lostMaster: Measurement = {
   name: 'lost-master',
@@ -23,18 +23,25 @@ export const lostMaster: Measurement = {
       try {
         await allowOnBridge(home, Number(new URL(endpoint).port))
         await operator.holdfast(protection(operator, master, endpoint))
+        const restore = async (): Promise<CommandRun> => {
+          await reinstallHost(home, master)
+          await quietDisk()
+          const run = await operator.holdfast(restoration(operator, endpoint))
+          bench.say(run.stderr)
+          return run
+        }
         const [whole, controlPlane, byHand]: [number[], number[], number[]] = [[], [], []]
         for (let round = 1; round <= bench.rounds; round += 1) {
           const etcdutlSeconds = await timeEtcdutl(master)
           await reinstallHost(home, master)
           byHand.push(etcdutlSeconds + (await timed(() => kubeadmInit(master))))
-          await reinstallHost(home, master)
-          await quietDisk()
-          const run = await operator.holdfast(restoration(operator, endpoint))
-          bench.say(run.stderr)
+          const run = await restore()
           whole.push(run.seconds)
           controlPlane.push(run.secondsUntil('is ready again'))
         }
+        await fillThrough(master)
+        await operator.holdfast(['backup', 'create', operator.cluster])
+        const filled = await restore()
         return [
           {
             name: '`restore`, until the cluster is ready',
@@ -54,8 +61,9 @@ export const lostMaster: Measurement = {
             values: byHand,
             judged: 'median',
           },
-          ratio('ratio of the medians, until the cluster is ready', controlPlane, byHand, 2),
+          besidePeer('ratio of the medians, until the cluster is ready', controlPlane, byHand),
           ratio('ratio of the medians, the whole command', whole, byHand),
+          inSeconds(`the whole \`restore\` with ${filledMb} MB in etcd`, [filled.seconds]),
         ]
       } finally {
         await stop()
@@ -68,13 +76,6 @@ const restoration = ({ cluster, folder }: Bench, endpoint: string): string[] => 
   ...['restore', 's3://backups/holdfast', `--endpoint=${endpoint}`, `--cluster=${cluster}`],
   ...[`--key=${join(folder, 'backup.key')}`, '--accept-new-host-keys', '--yes'],
 ]
-
-async function timed(action: () => Promise<unknown>): Promise<number> {
-  await quietDisk()
-  const beganMs = performance.now()
-  await action()
-  return (performance.now() - beganMs) / 1000
-}
 
 async function timeEtcdutl(master: TestHost): Promise<number> {
   await withEtcdctl(master, 'etcdctl snapshot save /root/etcd.db')

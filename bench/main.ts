@@ -14,6 +14,7 @@ import { changes, components } from './changes.ts'
 import { comparison } from './comparison.ts'
 import { conversion } from './conversion.ts'
 import { resultDocuments } from './documents.ts'
+import { download } from './download.ts'
 import { failover } from './failover.ts'
 import { findBackup } from './find-backup.ts'
 import { fleet } from './fleet.ts'
@@ -69,6 +70,7 @@ const measurements: readonly Measurement[] = [
   largeBackups,
   backupSize,
   findBackup,
+  download,
   protect,
   lostMaster,
   conversion,

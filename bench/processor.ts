@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs'
+import type { Bench } from './measurement.ts'
 
 /**
  * Total CPU seconds used on this host since boot. The same work takes more of them on a busy shared host, which
@@ -41,6 +42,32 @@ export async function secondsByProgram(
   for (const [key, { program, seconds }] of latest)
     used.set(program, (used.get(program) ?? 0) + seconds - (before.get(key)?.seconds ?? 0))
   return used
+}
+
+/** The result of `action`, and the CPU seconds that all of Holdfast's own processes used meanwhile. */
+export async function withOwnSeconds<T>(action: () => Promise<T>): Promise<T & { ownSeconds: number }> {
+  let result: T | undefined
+  const used = await secondsByProgram(async () => {
+    result = await action()
+  })
+  return {
+    ...(result as T),
+    ownSeconds: (used.get(ownProgram) ?? Number.NaN) + (used.get(workloadsProgram) ?? 0),
+  }
+}
+
+const reportsUsage = `process.on('exit', () => console.error('CPU usage', JSON.stringify(process.cpuUsage())))`
+
+/** Runs a command, and returns the exact CPU seconds of its own process, without children such as ssh. */
+export async function commandSeconds(
+  { program, executable }: Pick<Bench, 'program' | 'executable'>,
+  words: readonly string[],
+): Promise<{ stdout: string; seconds: number }> {
+  const preload = `NODE_OPTIONS=--import=data:text/javascript,${encodeURIComponent(reportsUsage)}`
+  const { stdout, stderr } = await program(['env', preload, executable, ...words])
+  const [, usage = '{}'] = [...stderr.matchAll(/CPU usage (.*)/g)].at(-1) ?? []
+  const { user, system } = JSON.parse(usage) as NodeJS.CpuUsage
+  return { stdout, seconds: (user + system) / 1e6 }
 }
 
 export const workloadsProgram = 'Holdfast workloads'

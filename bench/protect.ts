@@ -7,8 +7,8 @@ import { allowOnBridge, type TestHost } from '../test/e2e/support/ssh-hosts.ts'
 import { startWriter } from '../test/e2e/support/writer.ts'
 import { accessKey, startMinio } from '../test/soak/destinations/servers.ts'
 import { parseUsage, usageScript } from './agent.ts'
-import { withHosts } from './hosts-cluster.ts'
-import type { Bench, Figure, Measurement } from './measurement.ts'
+import { filledMb, fillThrough, withHosts } from './hosts-cluster.ts'
+import { type Bench, type Figure, inSeconds, type Measurement } from './measurement.ts'
 import { quietDisk } from './quiet-disk.ts'
 
 /** Each follower takes its first backup after a minute, and then calls the heartbeat URL. */
@@ -30,10 +30,9 @@ export const protect: Measurement = {
       const [server, receiver] = [await startMinio(gateway), await startReceiver(gateway)]
       try {
         await allowOnBridge(home, [Number(new URL(server.endpoint).port), receiver.port])
-        const seconds: number[] = []
         const failures: number[] = []
-        for (let round = 1; round <= bench.rounds; round += 1) {
-          if (round > 1) await operator.holdfast(['host', 'release', operator.cluster, '--yes'])
+        const protectOnce = async (): Promise<number> => {
+          if (failures.length > 0) await operator.holdfast(['host', 'release', operator.cluster, '--yes'])
           await quietDisk()
           const writer = await startWriter(target, requestTimeoutMs)
           const run = await operator.holdfast([
@@ -41,13 +40,18 @@ export const protect: Measurement = {
             ...notifying(receiver),
           ])
           failures.push((await writer.stop()).runs.length)
-          seconds.push(run.seconds)
           bench.say(run.stderr)
+          return run.seconds
         }
+        const seconds: number[] = []
+        for (let round = 1; round <= bench.rounds; round += 1) seconds.push(await protectOnce())
+        const agents = await idleAgents(bench, masters)
+        await fillThrough(first)
         return [
           { name: '`host protect`', unit: 's', values: seconds, judged: 'worst', atMost: 30 },
+          inSeconds(`\`host protect\` with ${filledMb} MB in etcd`, [await protectOnce()]),
           { name: 'interruptions of a client', unit: '', values: failures, judged: 'worst', atMost: 0 },
-          ...(await idleAgents(bench, masters)),
+          ...agents,
         ]
       } finally {
         receiver.stop()

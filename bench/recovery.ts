@@ -9,12 +9,14 @@ import {
 } from '../src/features/drills/load-generator.ts'
 import { readBack } from '../src/features/drills/readback.ts'
 import type { Backup } from '../src/state/backups/backup.ts'
+import { throughLibrary } from './library.ts'
 import { loseFollowers } from './masters.ts'
-import { type Bench, type Measurement, ratio } from './measurement.ts'
+import { type Bench, type Figure, inSeconds, type Measurement, ratio } from './measurement.ts'
 import { processorSeconds } from './processor.ts'
 import { ensureUpTimed } from './time-up.ts'
 
 const megabytes = 100
+const deployments = 200
 const backupIntervalSeconds = 15 * 60
 const restMs = 15_000
 
@@ -25,6 +27,14 @@ export const recovery: Measurement = {
   async run(bench) {
     await ensureUpTimed(bench)
     await bench.ensureCluster()
+    const small = await restoreBothWays(bench, 'new cluster')
+    await loseFollowers(bench, 2)
+    const { secondsUntil } = await bench.holdfast(['recover', bench.cluster, '--yes'])
+    small.push(
+      inSeconds('new cluster: `recover` until three masters pass validation', [
+        secondsUntil('is ready again'),
+      ]),
+    )
     await fill(bench)
     const shares: number[] = []
     const delays: number[] = []
@@ -50,6 +60,16 @@ export const recovery: Measurement = {
         `round ${round}: restore ${restored.at(-1)?.toFixed(1)} s, recover ${recovered.at(-1)?.toFixed(1)} s, ${lost.at(-1)} lost`,
       )
     }
+    await addDeployments(bench)
+    const large = await restoreBothWays(bench, `${megabytes} MB and ${deployments} Deployments`)
+    await bench.holdfast([
+      '--name',
+      bench.cluster,
+      'kubectl',
+      'delete',
+      'deployments',
+      '--selector=bench=filling',
+    ])
     return [
       {
         name: 'backup cost, as a share of one CPU over 15 minutes',
@@ -85,11 +105,52 @@ export const recovery: Measurement = {
       },
       ratio('ratio of the medians, that time to `up`', recovered, bench.upSeconds, 1.3),
       { name: 'acknowledged writes lost', unit: '', values: lost, judged: 'worst', atMost: 0 },
+      ...small,
+      ...large,
     ]
   },
 }
 
-async function fill(bench: Bench): Promise<void> {
+/** The title of a restore's last step. */
+const comparing = 'Check that applications work again'
+
+/** Restores one backup through the library and through the command line. */
+async function restoreBothWays(bench: Bench, input: string): Promise<Figure[]> {
+  const cluster = await throughLibrary(bench)
+  const [{ id = '' } = {}] = await cluster.backup()
+  const beganMs = performance.now()
+  let comparingMs = Number.NaN
+  await cluster.restore(id, {
+    onEvent(event) {
+      if (event.type === 'step-started' && event.title === comparing) comparingMs = performance.now()
+    },
+  })
+  const endedMs = performance.now()
+  const run = await bench.holdfast(['etcd', 'restore', id, '--name', bench.cluster, '--yes'])
+  return [
+    inSeconds(`${input}: \`etcd restore\``, [run.seconds]),
+    inSeconds(`${input}: its comparison of applications`, [run.seconds - run.secondsUntil(comparing)]),
+    inSeconds(`${input}: the library’s \`restore()\``, [(endedMs - beganMs) / 1000]),
+    inSeconds(`${input}: the library’s comparison of applications`, [(endedMs - comparingMs) / 1000]),
+  ]
+}
+
+/** They have no replicas, because the machines have no room for so many pods. */
+function addDeployments(bench: Bench): Promise<void> {
+  const items = Array.from({ length: deployments }, (_, index) => {
+    const labels = { app: `filling-${index}` }
+    const template = { metadata: { labels }, spec: { containers: [{ name: 'app', image: 'none' }] } }
+    return {
+      apiVersion: 'apps/v1',
+      kind: 'Deployment',
+      metadata: { name: labels.app, namespace: 'default', labels: { bench: 'filling' } },
+      spec: { replicas: 0, selector: { matchLabels: labels }, template },
+    }
+  })
+  return apply(bench, items)
+}
+
+function fill(bench: Bench): Promise<void> {
   const size = 900_000
   const items = Array.from({ length: Math.ceil((megabytes * 1e6) / size) }, (_, index) => ({
     apiVersion: 'v1',
@@ -97,6 +158,10 @@ async function fill(bench: Bench): Promise<void> {
     metadata: { name: `filling-${index}`, namespace: 'default' },
     data: { filling: 'x'.repeat(size) },
   }))
+  return apply(bench, items)
+}
+
+async function apply(bench: Bench, items: readonly object[]): Promise<void> {
   const file = join(bench.folder, 'filling.json')
   writeFileSync(file, JSON.stringify({ apiVersion: 'v1', kind: 'List', items }))
   await bench.holdfast(['--name', bench.cluster, 'kubectl', 'apply', '--server-side', '-f', file])

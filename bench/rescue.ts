@@ -6,8 +6,8 @@ import { taskNodeFlags } from '../src/agent/tasks/protocol.ts'
 import { retry } from '../src/base/until.ts'
 import { databaseIn } from '../src/kube/etcd/salvage/salvage.ts'
 import { etcdBinaries, freePort, killChild } from '../test/e2e/support/etcd.ts'
-import { validate, withHostsCluster } from './hosts-cluster.ts'
-import { type Measurement, ratio } from './measurement.ts'
+import { filledMb, fillThrough, validate, withHostsCluster } from './hosts-cluster.ts'
+import { inSeconds, type Measurement, ratio } from './measurement.ts'
 
 export const diagnosis: Measurement = {
   name: 'diagnosis',
@@ -17,17 +17,21 @@ export const diagnosis: Measurement = {
     return withHostsCluster(
       bench,
       { role: 'node', spec: () => ({}) },
-      async ({ masters: [{ ssh }], operator }) => {
+      async ({ masters: [first], operator }) => {
+        const { ssh } = first
         const words = ['host', 'diagnose', `${ssh.user}@${ssh.address}`, `--identity=${ssh.identityFile}`]
         const [diagnoses, validations]: [number[], number[]] = [[], []]
         for (let round = 1; round <= bench.rounds; round += 1) {
           diagnoses.push((await operator.holdfast(words)).seconds)
           validations.push((await validate(operator)).seconds)
         }
+        await fillThrough(first)
+        const filled = await operator.holdfast(words)
         return [
           { name: '`host diagnose`', unit: 's', values: diagnoses, judged: 'median' },
           { name: '`validate --quick`', unit: 's', values: validations, judged: 'median' },
           ratio('ratio of the medians', diagnoses, validations, 2),
+          inSeconds(`\`host diagnose\` with ${filledMb} MB in etcd`, [filled.seconds]),
         ]
       },
     )

@@ -1,5 +1,5 @@
 import { cpus, release, totalmem } from 'node:os'
-import { type Figure, holds, judgedValue, median } from './measurement.ts'
+import { type Figure, holds, judgedValue, median, reachesGoal } from './measurement.ts'
 
 export interface MeasuredSection {
   name: string
@@ -34,9 +34,12 @@ export const allHold = (results: BenchResults): boolean =>
 /** Markdown with one table per measurement. bench/results.json has every single value. */
 export function renderResults(results: BenchResults): string {
   const { machine } = results
-  const missed = results.sections.flatMap(({ title, figures }) =>
-    figures.filter((figure) => !holds(figure)).map(({ name }) => `- ${title}: ${name}`),
-  )
+  const failing = (heading: string, passes: (figure: Figure) => boolean): string[] => {
+    const items = results.sections.flatMap(({ title, figures }) =>
+      figures.filter((figure) => !passes(figure)).map(({ name }) => `- ${title}: ${name}`),
+    )
+    return items.length > 0 ? ['', `**${heading}:**`, '', ...items] : []
+  }
   const lines = [
     '# Results',
     '',
@@ -48,24 +51,28 @@ export function renderResults(results: BenchResults): string {
     '![Seconds that Holdfast and kubeadm take for five tasks. Shorter is better, and each row has its own scale.](results.svg)',
     '',
     "A script runs kubeadm's procedures, so its times do not include waking an operator. The failover to a spare excludes the wait that you configure.",
-    ...(missed.length > 0 ? ['', '**Missed bounds:**', '', ...missed] : []),
+    ...failing('Missed bounds', holds),
+    ...failing('Goals not reached, which do not fail the benchmark', reachesGoal),
   ]
   for (const { title, rounds, processor, figures, error } of results.sections) {
     lines.push('', `## ${title}`, '', `Rounds: ${rounds}. CPU: ${processor}.`, '')
     if (error) lines.push(`Ended early: ${error}`, '')
     if (figures.length === 0) continue
-    lines.push('| Metric | Median (range) | Bound |', '|---|---|---|')
+    lines.push('| Metric | Median (range) | Bound or goal |', '|---|---|---|')
     for (const figure of figures) lines.push(row(figure))
   }
   return `${lines.join('\n')}\n`
 }
 
 function row(figure: Figure): string {
-  const { name, unit, values, judged, atMost } = figure
+  const { name, unit, values, judged, atMost, goal } = figure
   const [best, worst] = [Math.min(...values), Math.max(...values)]
   const range = best < worst ? ` (${format(best)}–${format(worst)})` : ''
-  const bound = atMost === undefined ? '' : `${judged} ≤ ${atMost}${holds(figure) ? '' : ', **missed**'}`
-  return `| ${name} | ${format(median(values))}${unit && ` ${unit}`}${range} | ${bound} |`
+  const limits = [
+    atMost === undefined ? [] : `${judged} ≤ ${atMost}${holds(figure) ? '' : ', **missed**'}`,
+    goal === undefined ? [] : `goal ≤ ${goal}, ${reachesGoal(figure) ? 'reached' : '*not reached*'}`,
+  ]
+  return `| ${name} | ${format(median(values))}${unit && ` ${unit}`}${range} | ${limits.flat().join('; ')} |`
 }
 
 const format = (value: number): string => (Number.isNaN(value) ? '–' : String(Number(value.toFixed(2))))

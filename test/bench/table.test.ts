@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import { figuresOf } from '../../bench/kills.ts'
-import { type Figure, holds, judgedValue, median } from '../../bench/measurement.ts'
+import { besidePeer, type Figure, holds, judgedValue, median } from '../../bench/measurement.ts'
 import { allHold, type BenchResults, broken, renderResults } from '../../bench/table.ts'
 import type { DrillReport } from '../../src/features/drills/drill.ts'
 import { verdict } from '../../src/features/drills/verdict.ts'
@@ -67,6 +67,17 @@ describe('results', () => {
     expect(page).toMatch(/Missed bounds.*\n\n- .*: it\n\n/)
     expect(broken(results)).toEqual(['n: it: worst 9.13 s, bound 3'])
     expect(allHold(results)).toBe(false)
+  })
+
+  it('shows whether the goal against another tool is reached, and holds either way', () => {
+    const results = resultsOf([besidePeer('fast', [1], [2]), besidePeer('slow', [3], [2])])
+
+    const page = renderResults(results)
+
+    expect(page).toContain('| fast | 0.5 times | goal ≤ 0.5, reached |')
+    expect(page).toContain('| slow | 1.5 times | goal ≤ 0.5, *not reached* |')
+    expect(page).toMatch(/Goals not reached.*\n\n- Title: slow\n\n/)
+    expect([allHold(results), broken(results), page.includes('Missed bounds')]).toEqual([true, [], false])
   })
 
   it('does not hold when a measurement ended early', () => {

@@ -61,7 +61,7 @@ export async function kubeadmCluster(
   return master.host.readFile(adminConfig)
 }
 
-const factsFor = async (master: TestHost, { endpoint, versions }: Shape): Promise<KubeadmFacts> => ({
+export const factsFor = async (master: TestHost, { endpoint, versions }: Shape): Promise<KubeadmFacts> => ({
   kubernetesVersion: kubernetes.defaultVersion,
   etcdVersion: componentVersions(kubernetes.defaultVersion).etcd,
   ...versions,
@@ -79,7 +79,7 @@ const factsFor = async (master: TestHost, { endpoint, versions }: Shape): Promis
 export const kubeadmInit = async (master: TestHost): Promise<void> =>
   kubeadm(master, ['init'], initConfiguration(await factsFor(master, {}), master.name, master.address))
 
-async function kubeadm({ host }: TestHost, verb: string[], configuration: string): Promise<void> {
+export async function kubeadm({ host }: TestHost, verb: string[], configuration: string): Promise<void> {
   await host.writeFile('/root/kubeadm.yaml', configuration)
   // These hosts share the kernel and its settings with this one.
   const command = [
