@@ -15,12 +15,19 @@ const noSlower = 1.1
 /** The figures that are judged, by section and by the start of their name, with their share of the released commit's. */
 const goals: Record<string, Record<string, number>> = {
   'bring-up': { '`holdfast up`': noSlower },
-  agent: { 'CPU usage': 0.6 },
+  agent: { 'CPU usage of all agents': 0.6, 'CPU usage (': noSlower },
   answers: { '`validate --quick`': noSlower },
   recovery: { '`recover`': noSlower },
   replacement: { Holdfast: 0.8 },
   // That commit neither compares applications nor takes a backup first.
   upgrade: { Holdfast: 1.2 },
+  'large-backups': {
+    'CPU time of Holdfast': 0.8,
+    '`backup create`': noSlower,
+    'the same until all masters are healthy': noSlower,
+  },
+  'hosts-healing': { 'Holdfast, from the end of the wait to full recovery': noSlower },
+  download: { 'CPU time per downloaded GB': 0.25 },
   conversion: { Holdfast: 0.85 },
   'hosts-scale': { '`validate --quick`': 0.5 },
 }

@@ -94,6 +94,12 @@ export const agent: Measurement = {
         values: shares,
         judged: 'worst',
       },
+      {
+        name: 'CPU usage of all agents together',
+        unit: '%',
+        values: [shares.reduce((sum, share) => sum + share)],
+        judged: 'median',
+      },
     ]
   },
 }

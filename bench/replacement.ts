@@ -29,12 +29,7 @@ export const replacement: Measurement = {
         `round ${round}: Holdfast ${ours.at(-1)?.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`,
       )
     }
-    return besideKubeadm(
-      'from the kill until the new master is a voter and serves requests',
-      ours,
-      theirs,
-      0.7,
-    )
+    return besideKubeadm('from the kill until the new master is a voter and serves requests', ours, theirs)
   },
 }
 
