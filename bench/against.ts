@@ -66,7 +66,9 @@ export async function measureAgainst(measurement: Measurement, own: Bench, rival
     for (const [bench, rounds, name] of round % 2 ? turns.reverse() : turns) {
       own.say(`-- round ${round + 1}: ${name}`)
       // An idle cluster would take CPU time from the other.
-      rounds.push(await measurement.run({ ...bench, rounds: 1 }).finally(bench.deleteCluster))
+      rounds.push(
+        await measurement.run({ ...bench, rounds: 1, isRival: bench !== own }).finally(bench.deleteCluster),
+      )
     }
   }
   return compareRounds(measurement.name, rival.commit, ours, theirs)
@@ -91,10 +93,13 @@ export function compareRounds(
     values: ours.flatMap((round) => named(round, figure.name)?.values ?? Number.NaN),
     reasons: figure.reasons && ours.flatMap((round) => named(round, figure.name)?.reasons ?? []),
   }))
+  const goalOf = (name: string): number | undefined =>
+    Object.entries(goals[section] ?? {}).find(([start]) => name.startsWith(start))?.[1]
   // Counts may be zero, and ratios are derived from the other figures.
   const costs = figures.filter(({ unit }) => unit !== '' && unit !== 'times')
-  const ratios = costs.map(({ name }): Figure => {
-    const [, goal] = Object.entries(goals[section] ?? {}).find(([start]) => name.startsWith(start)) ?? []
+  const compared = costs.filter(({ name }) => goalOf(name) ?? !Number.isNaN(valueIn(theirs[0], name)))
+  const ratios = compared.map(({ name }): Figure => {
+    const goal = goalOf(name)
     return {
       name: `ratio to ${commit}: ${name}`,
       unit: 'times',

@@ -1,5 +1,5 @@
 import { withKubeadmCluster } from './kubeadm.ts'
-import { besidePeer, type Measurement } from './measurement.ts'
+import { besidePeer, type Measurement, timePeer } from './measurement.ts'
 import { timeUp, warmUp } from './time-up.ts'
 
 /** Compares `up` with plain kubeadm. The two alternate, so that both see the same noise. */
@@ -18,7 +18,7 @@ export const bringUp: Measurement = {
       ours.push(up.seconds)
       work.push(up.processorSeconds)
       own.push((100 * up.ownSeconds) / up.processorSeconds)
-      theirs.push(await withKubeadmCluster(bench, async ({ upSeconds }) => upSeconds))
+      theirs.push(await timePeer(bench, () => withKubeadmCluster(bench, async ({ upSeconds }) => upSeconds)))
       bench.say(`round ${round}: up ${up.seconds.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`)
     }
     return [

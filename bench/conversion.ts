@@ -2,7 +2,7 @@ import { kubeadmCluster } from '../test/e2e/support/kubeadm-cluster.ts'
 import type { TestHost } from '../test/e2e/support/ssh-hosts.ts'
 import { convertByHand } from './convert-by-hand.ts'
 import { adopt, withHosts } from './hosts-cluster.ts'
-import { type Bench, besideKubeadm, type Measurement } from './measurement.ts'
+import { type Bench, besideKubeadm, type Measurement, timePeer } from './measurement.ts'
 import { quietDisk, timed } from './quiet-disk.ts'
 
 /** Both start from the same cluster, which has no endpoint. */
@@ -15,10 +15,12 @@ export const conversion: Measurement = {
     const theirs: number[] = []
     for (let round = 1; round <= bench.rounds; round += 1) {
       theirs.push(
-        await withHosts(bench, 3, async (hosts) => {
-          await kubeadmCluster(hosts)
-          return timed(() => convertByHand(hosts))
-        }),
+        await timePeer(bench, () =>
+          withHosts(bench, 3, async (hosts) => {
+            await kubeadmCluster(hosts)
+            return timed(() => convertByHand(hosts))
+          }),
+        ),
       )
       ours.push(await withConvertedCluster(bench, async (_hosts, seconds) => seconds))
     }

@@ -9,7 +9,7 @@ import { startWriter, type Writes } from '../test/e2e/support/writer.ts'
 import { parseUsage, usageScript } from './agent.ts'
 import { type HostsCluster, withHostsCluster } from './hosts-cluster.ts'
 import { type KubeadmCluster, withKubeadmCluster } from './kubeadm.ts'
-import { type Bench, besideKubeadm, type Figure, type Measurement } from './measurement.ts'
+import { type Bench, besideKubeadm, type Figure, type Measurement, timePeer } from './measurement.ts'
 import { quietDisk } from './quiet-disk.ts'
 import { loseLastMaster } from './replacement.ts'
 
@@ -51,7 +51,7 @@ export const hostsHealing: Measurement = {
     const theirs: number[] = []
     for (let round = 1; round <= bench.rounds; round += 1) {
       bench.say(`round ${round}: kubeadm`)
-      theirs.push(await withKubeadmCluster(bench, replaceWithKubeadm))
+      theirs.push(await timePeer(bench, () => withKubeadmCluster(bench, replaceWithKubeadm)))
       bench.say(`kubeadm: full recovery after ${theirs.at(-1)?.toFixed(1)} s\nround ${round}: Holdfast`)
       const hosts = { role: 'spare', spec } as const
       ours.push(await withHostsCluster(bench, hosts, (cluster) => measure(bench, cluster, round === 1)))

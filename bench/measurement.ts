@@ -40,6 +40,8 @@ export interface Bench {
   say(text: string): void
   /** The released executable for this computer. */
   executable: string
+  /** It runs the commit that `--against` names. */
+  isRival?: boolean
   /** Its assets, if they are not in the user's cache. */
   cache: string | undefined
   /** Runs it under the bench's own home. */
@@ -99,6 +101,10 @@ export const besideKubeadm = (what: string, ours: number[], theirs: number[]): F
   { name: 'kubeadm, excluding operator response time', unit: 's', values: theirs, judged: 'median' },
   besidePeer('ratio of the medians, Holdfast to kubeadm', ours, theirs),
 ]
+
+/** Another commit's rounds are only compared with this commit's, so they skip the peer. */
+export const timePeer = async ({ isRival }: Bench, time: () => Promise<number>): Promise<number> =>
+  isRival ? Number.NaN : time()
 
 /** A median of seconds, without a bound. */
 export const inSeconds = (name: string, values: number[]): Figure => ({

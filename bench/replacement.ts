@@ -8,7 +8,7 @@ import { readKubeconfig } from '../src/state/pki/kubeconfig.ts'
 import { type KubeadmCluster, withKubeadmCluster } from './kubeadm.ts'
 import type { KubeadmMachine } from './kubeadm-machines.ts'
 import { cloudOf, loseFollowers, mastersOf } from './masters.ts'
-import { type Bench, besideKubeadm, type Measurement } from './measurement.ts'
+import { type Bench, besideKubeadm, type Measurement, timePeer } from './measurement.ts'
 
 /** The standby controllers and the add-ons of a new cluster start within this time. */
 const settleMs = 15_000
@@ -24,7 +24,7 @@ export const replacement: Measurement = {
       await bench.ensureCluster()
       ours.push(await healOurs(bench))
       await bench.deleteCluster()
-      theirs.push(await withKubeadmCluster(bench, replaceLastMaster))
+      theirs.push(await timePeer(bench, () => withKubeadmCluster(bench, replaceLastMaster)))
       bench.say(
         `round ${round}: Holdfast ${ours.at(-1)?.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`,
       )

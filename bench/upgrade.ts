@@ -6,7 +6,7 @@ import { silent } from '../src/base/events.ts'
 import { resolveHome } from '../src/base/system/home.ts'
 import { type KubeadmCluster, withKubeadmCluster } from './kubeadm.ts'
 import type { KubeadmMachine } from './kubeadm-machines.ts'
-import { type Bench, besideKubeadm, type Measurement } from './measurement.ts'
+import { type Bench, besideKubeadm, type Measurement, timePeer } from './measurement.ts'
 import { upArguments } from './time-up.ts'
 
 const [older, newer] = kubernetes.supportedVersions
@@ -25,7 +25,7 @@ export const upgrade: Measurement = {
       await bench.holdfast(['assets', 'fetch', '--kubernetes-version', version], { timeoutMs: buildMs })
     for (let round = 1; round <= bench.rounds; round += 1) {
       ours.push(await upgradeOurs(bench))
-      theirs.push(await withKubeadmCluster(bench, upgradeTheirs, older))
+      theirs.push(await timePeer(bench, () => withKubeadmCluster(bench, upgradeTheirs, older)))
       bench.say(
         `round ${round}: Holdfast ${ours.at(-1)?.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`,
       )
