@@ -64,9 +64,10 @@ export function isInRange(address: string, range: string): boolean {
   return number !== undefined && parsed !== undefined && parsed.first <= number && number <= parsed.last
 }
 
-export const overlap = (a: Range, b: Range): boolean => a.first <= b.last && b.first <= a.last
-
-export const overlaps = (one: string, other: string): boolean => overlap(rangeOf(one), rangeOf(other))
+export function overlaps(one: string, other: string): boolean {
+  const [a, b] = [rangeOf(one), rangeOf(other)]
+  return a.first <= b.last && b.first <= a.last
+}
 
 /** The end of the machine CIDR is reserved for LoadBalancer Services: 32 addresses, or a quarter of a small network. */
 export function loadBalancerRange({ last, prefix }: Range): Range {

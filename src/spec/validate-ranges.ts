@@ -1,6 +1,6 @@
 import type { Problem } from '../base/errors.ts'
 import { runsOnThisHost } from '../clouds/registry.ts'
-import { loadBalancerRange, overlap, parseCidr, type Range, tryRange } from './cidr.ts'
+import { loadBalancerRange, overlaps, parseCidr, type Range, rangeOf, tryRange } from './cidr.ts'
 import type { Declaration } from './types.ts'
 
 export interface HostRoute {
@@ -74,7 +74,7 @@ export function rangeProblems({ cluster, groups }: Declaration, hostRoutes: read
       error(field, `${words[field]} ${text} is ${size}`, `Use a prefix length of ${least} to ${most}.`)
       continue
     }
-    const forbidden = special.find(({ cidr }) => overlaps(range, cidr))
+    const forbidden = special.find(({ cidr }) => overlaps(text, cidr))
     if (forbidden) {
       error(
         field,
@@ -84,14 +84,14 @@ export function rangeProblems({ cluster, groups }: Declaration, hostRoutes: read
       continue
     }
     for (const other of known)
-      if (overlap(range, other.range))
+      if (overlaps(text, other.text))
         error(
           field,
           `${words[field]} ${text} overlaps ${words[other.field]} ${other.text}`,
           'Use CIDRs that do not overlap.',
         )
     for (const route of hostRoutes)
-      if (overlaps(range, route.cidr))
+      if (takes(route.cidr, text))
         error(
           field,
           `${words[field]} ${text} overlaps this host's route ${route.cidr} on ${route.device}`,
@@ -129,16 +129,11 @@ function usableAddresses(prefix: number): number {
   return loadBalancerRange(range).first
 }
 
-function overlaps(range: Range, cidr: string): boolean {
-  const other = tryRange(cidr)
-  return other !== undefined && other.prefix > 0 && overlap(range, other)
-}
+/** A default route covers every range, but takes none. */
+const takes = (cidr: string, wanted: string): boolean => rangeOf(cidr).prefix > 0 && overlaps(cidr, wanted)
 
 /** The first candidate that overlaps none of `taken`. Falls back to the first candidate. */
 export function freeRange(candidates: readonly [string, ...string[]], taken: readonly string[]): string {
-  const free = candidates.find((candidate) => {
-    const range = tryRange(candidate)
-    return range !== undefined && !taken.some((cidr) => overlaps(range, cidr))
-  })
+  const free = candidates.find((candidate) => !taken.some((cidr) => takes(cidr, candidate)))
   return free ?? candidates[0]
 }

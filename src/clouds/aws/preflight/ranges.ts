@@ -1,5 +1,5 @@
 import { blocker, type Problem, warning } from '../../../base/errors.ts'
-import { overlap, tryRange } from '../../../spec/cidr.ts'
+import { overlaps, tryRange } from '../../../spec/cidr.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { freeRange } from '../../../spec/validate-ranges.ts'
 
@@ -37,12 +37,9 @@ export function overlapProblems(
   const routes = vpc.routes.filter((route) => (tryRange(route)?.prefix ?? 0) >= shortestPrivatePrefix)
   const taken = [...vpc.cidrs, ...routes, networking.podCidr, networking.serviceCidr]
   return fields.flatMap(({ field, title, spare }) => {
-    const range = tryRange(networking[field])
-    const overlaps = (cidr: string): boolean => {
-      const other = tryRange(cidr)
-      return range !== undefined && other !== undefined && overlap(range, other)
-    }
-    const [own, routed] = [vpc.cidrs.find(overlaps), routes.find(overlaps)]
+    const [own, routed] = [vpc.cidrs, routes].map((all) =>
+      all.find((cidr) => overlaps(cidr, networking[field])),
+    )
     if (own === undefined && routed === undefined) return []
     const path = `cluster.spec.networking.${field}`
     const where = own ? `${own} in ${vpc.name}` : `the route from ${vpc.name} to ${routed}`

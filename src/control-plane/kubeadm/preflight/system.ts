@@ -14,7 +14,7 @@ import { clockSkewMs } from '../../../base/exec/system-facts.ts'
 import { minorOf } from '../../../core/plan/versions.ts'
 import { kubeletPaths, normalizePath } from '../../../kube/kubeadm/paths.ts'
 import { bridgeFilter, bridgeFilterModule } from '../../../kube/network/cni.ts'
-import { overlap, tryRange } from '../../../spec/cidr.ts'
+import { overlaps } from '../../../spec/cidr.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { BalancerSpec, ClusterSpec } from '../../../spec/types.ts'
 import { hostFacts, portsIn } from '../host/facts.ts'
@@ -128,11 +128,6 @@ const minResources = { processors: 2, memoryMib: 1_700 }
 const maxSyncMs = 10
 /** With more skew, certificates from another host would not be valid yet. */
 const maxClockSkewMs = 10_000
-
-function overlaps(one: string, other: string): boolean {
-  const [a, b] = [tryRange(one), tryRange(other)]
-  return a !== undefined && b !== undefined && overlap(a, b)
-}
 
 const masterPorts = [ports.etcd.main.client, ports.etcd.main.peer, 10257, 10259]
 
