@@ -46,7 +46,7 @@ export const hostWith = (outputs: Record<string, string>) => ({
   name: 'a',
   run: async ([_sh, _c, _script, _name, ...commands]: string[]) => ({
     stdout: commands
-      .map((one, at) => `${at} ${Buffer.from(`${outputOf(one, outputs)}\n0`).toString('base64')}`)
+      .map((one, at) => `${at} ${Buffer.from(`${outputOf(one, outputs)}\nexit 0`).toString('base64')}`)
       .join('\n'),
   }),
 })

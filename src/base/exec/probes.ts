@@ -3,7 +3,7 @@ import { machinePath } from './nspawn.ts'
 
 /** Runs many read-only commands on a host at once. It needs no temporary file, because the disk may be full. */
 
-/** Shell commands by name. Those that are not strings are skipped, and so are those with a NUL, which no argument can hold. */
+/** Shell commands by name, which must not replace their shell with `exec`. Those that are not strings are skipped, and so are those with a NUL, which no argument can hold. */
 export type Probes = Record<string, string | false | undefined>
 
 export interface Answer {
@@ -17,13 +17,18 @@ export type Answers = ReadonlyMap<string, Answer>
 
 const defaultLimits = { probeSeconds: 8, totalMs: 24_000, maxBytes: 1_000_000 }
 
-/** Each line of output is shorter than PIPE_BUF, so those of different probes do not mix. */
+/**
+ * Each line of output is shorter than PIPE_BUF, so those of different probes do not mix. A probe's own shell prints its
+ * exit status, which saves a process.
+ */
 const script = ({ probeSeconds, maxBytes }: typeof defaultLimits): string => `
 unset HTTPS_PROXY https_proxy KUBECONFIG
+status='end() { printf "\\nexit %s" $?; }; trap end EXIT
+'
 n=0
 for probe; do
-  { timeout -s KILL ${probeSeconds} sh -c "$probe" </dev/null; printf '\\n%s' $?; } 2>&1 |
-    ${maxBytes < Infinity ? `head -c ${maxBytes} |` : ''} base64 -w 2000 | awk -v n=$n '{ print n, $0; fflush() }' &
+  timeout -s KILL ${probeSeconds} sh -c "$status$probe" </dev/null 2>&1 |
+    base64 -w 2000 | awk -v n=$n '{ print n, $0; fflush() }${maxBytes < Infinity ? ` NR * 1500 >= ${maxBytes} { exit }` : ''}' &
   n=$((n + 1))
 done
 wait`
@@ -50,8 +55,8 @@ export async function runProbes(
       const encoded = parts.get(String(at))?.map((line) => line.slice(line.indexOf(' ') + 1))
       const output = Buffer.from(encoded?.join('') ?? '', 'base64').toString('utf8')
       const end = output.lastIndexOf('\n')
-      const status = output.slice(end + 1)
-      const isKilled = !/^\d+$/.test(status) || status === '137'
+      const status = /^exit (\d+)$/.exec(output.slice(end + 1))?.[1]
+      const isKilled = status === undefined || status === '137'
       return isKilled ? [] : [[name, { ok: status === '0', text: output.slice(0, end).trimEnd() }]]
     }),
   )
@@ -64,7 +69,7 @@ export const linesOf = (answers: Answers, name: string): string[] =>
 
 /** Prints each file that exists, for `filesIn`. @param filter a command that prints the parts that may leave the host */
 export const printFiles = (paths: string, filter = 'head -c 200000'): string =>
-  `for f in ${paths}; do [ ! -f "$f" ] || echo "$(stat -L -c %Z "$f") $(${filter} <"$f" | base64 -w0) $f"; done 2>/dev/null`
+  `for f in ${paths}; do [ ! -f "$f" ] || { printf '%s ' "$(stat -L -c %Z "$f")"; ${filter} <"$f" | base64 -w0; echo " $f"; }; done 2>/dev/null`
 
 export interface PrintedFile {
   text: string

@@ -6,10 +6,14 @@ import { tmpdir } from 'node:os'
 import { createServer } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
 import { localHost } from '../../../src/base/exec/local.ts'
-import { filesIn, printFiles, runProbes, textOf } from '../../../src/base/exec/probes.ts'
+import { runProbes, textOf } from '../../../src/base/exec/probes.ts'
 import { certificatesAreValid } from '../../../src/control-plane/checks/certificates.ts'
 import { endpointsOf, handshake } from '../../../src/control-plane/checks/machines/endpoints.ts'
-import { filesInUse, publicParts } from '../../../src/control-plane/checks/machines/files.ts'
+import {
+  filesInUse,
+  printPublicParts,
+  publicPartsIn,
+} from '../../../src/control-plane/checks/machines/files.ts'
 import {
   embeddedIn,
   type MachineFacts,
@@ -216,9 +220,9 @@ test('certificates leave a machine, whether embedded, indented or beside a key, 
   ]
   writeFileSync(`${folder}/file`, parts.join('\n'))
 
-  const answers = await runProbes(localHost(), { files: printFiles(`${folder}/file`, publicParts) })
+  const answers = await runProbes(localHost(), { files: printPublicParts(`${folder}/file`) })
 
-  const text = filesIn(answers, 'files').get(`${folder}/file`)?.text ?? ''
+  const text = publicPartsIn(textOf(answers, 'files')).get(`${folder}/file`)?.text ?? ''
   const found = [
     embeddedIn(text, 'client-certificate'),
     embeddedIn(text, 'certificate-authority'),
@@ -227,6 +231,29 @@ test('certificates leave a machine, whether embedded, indented or beside a key, 
   expect(found.flat(2).map(String)).toEqual(parseCertificates(old + oldCa + fresh + ca.certPem).map(String))
   for (const secret of ['PRIVATE', 'sesame', base64(ca.keyPem), ca.keyPem.split('\n')[2]])
     expect(text).not.toContain(secret)
+})
+
+test('each file keeps its own certificates, whatever its neighbors contain', async () => {
+  const folder = mkdtempSync(`${tmpdir()}/hf-certificates-`)
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const files = {
+    'cut short': '-----BEGIN CERTIFICATE-----\nMII',
+    'only-end': 'secret\n-----END CERTIFICATE-----\n',
+    empty: '',
+    comment: '# tlsCertFile: /secret',
+    odd: Buffer.from(`\0\xff\n-#\n${folder}/empty\n-#1 secret\n${old.trim()}`, 'latin1'),
+    'last-#-ü': fresh,
+  }
+  for (const [name, content] of Object.entries(files)) writeFileSync(`${folder}/${name}`, content)
+  const paths = ['missing', '.', ...Object.keys(files)].map((name) => `'${folder}/${name}'`)
+
+  const output = textOf(await runProbes(localHost(), { files: printPublicParts(paths.join(' ')) }), 'files')
+
+  const found = [...publicPartsIn(output)]
+  expect(found.map(([path]) => path)).toEqual(Object.keys(files).map((name) => `${folder}/${name}`))
+  expect(found.map(([, { text }]) => text.trim())).toEqual(['', '', '', '', old.trim(), fresh.trim()])
+  expect(Math.abs(found[0][1].changedSeconds - Date.now() / 1000)).toBeLessThan(600)
+  expect(output).not.toContain('secret')
 })
 
 test("a master's servers include each member of an external etcd", () => {

@@ -5,7 +5,11 @@ import { type HostFacts, hostFacts } from '../../../src/control-plane/kubeadm/ho
 type Outputs = Record<string, string>
 
 function outputOf(command: string, outputs: Outputs): string {
-  const all = { ...outputs, 'date +%s': String(Math.floor(Date.now() / 1000)), ActiveState: 'inactive' }
+  const all = {
+    ...outputs,
+    'date +%s': String(Math.floor(Date.now() / 1000)),
+    ActiveState: 'inactive\n\n'.repeat(3),
+  }
   return Object.entries(all).find(([part]) => command.includes(part))?.[1] ?? ''
 }
 
@@ -22,7 +26,7 @@ export function hostWith(name: string, outputs: Outputs) {
   function answer(script: string, at: number): string {
     const [, ...commands] = script.split('\n(set -- ')
     const results = commands.flatMap((command) => [outputOf(command, outputs), 0])
-    return `${at} ${btoa([...results, '\n0'].join('\0'))}`
+    return `${at} ${btoa([...results, '\nexit 0'].join('\0'))}`
   }
   return { name, run: async (words: string[]) => ({ stdout: words.slice(4).map(answer).join('\n') }) }
 }

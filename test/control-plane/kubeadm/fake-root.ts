@@ -12,30 +12,41 @@ export const program = (name: string, script: string) => ({
   [`/usr/local/sbin/${name}`]: `#!/bin/sh\n${script}\n`,
 })
 
-const enter = `
+/** For a new mount namespace. Takes the result of `writeRoot` as its first argument. */
+export const bindRoot = `
 root=$1; shift
 cp -a /etc/alternatives "$root/etc/"
 for folder in /etc /run /var/lib /opt /usr/local/sbin /usr/local/bin; do
   mkdir -p "$root$folder"; mount -n --bind "$root$folder" $folder
-done
+done`
+
+const enter = `${bindRoot}
 ip link set lo up; ip address add 10.0.0.1/24 dev lo; ip route add 10.9.0.0/16 dev lo`
 
-/**
- * A host with only these files in /etc, /run, /var/lib, /opt and /usr/local, and a network of its own. Needs root.
- * @param setup a script that runs there before each command
- */
-export function fakeRoot(files: Record<string, string>, setup = ''): Host {
+export function writeRoot(files: Record<string, string>): string {
   const root = mkdtempSync(join(tmpdir(), 'root-'))
   const all = {
     '/etc/hosts': '127.0.0.1 localhost\n10.0.0.9 api.shop\n',
     '/etc/nsswitch.conf': 'hosts: files\n',
-    ...program('systemctl', 'case "$*" in *MainPID*) echo 0 ;; *) echo inactive ;; esac'),
+    ...program(
+      'systemctl',
+      'case "$*" in *MainPID*) echo 0 ;; *) shift 3; for unit; do echo inactive; done ;; esac',
+    ),
     ...files,
   }
   for (const [path, text] of Object.entries(all)) {
     mkdirSync(dirname(root + path), { recursive: true })
     writeFileSync(root + path, text, { mode: 0o755 })
   }
+  return root
+}
+
+/**
+ * A host with only these files in /etc, /run, /var/lib, /opt and /usr/local, and a network of its own. Needs root.
+ * @param setup a script that runs there before each command
+ */
+export function fakeRoot(files: Record<string, string>, setup = ''): Host {
+  const root = writeRoot(files)
   const local = localHost('a')
   const script = `${enter}\n${setup}\nexec "$@"`
   return {

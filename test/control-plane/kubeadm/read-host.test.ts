@@ -62,6 +62,24 @@ describe.runIf(isPossible)('on a fake root', () => {
     })
   })
 
+  test('kube-vip is found in a manifest of the control plane too', async () => {
+    const host = fakeRoot({ ...master, '/etc/kubernetes/manifests/etcd.yaml': 'image: kube-vip' })
+
+    expect(await readHostFacts(host, ['kubeVip'])).toEqual({
+      kubeVip: { 'manifests/etcd.yaml': 'image: kube-vip' },
+    })
+  })
+
+  test.each([
+    ['/dev/b /var/lib/etcd ext4 password=secret', /^\/var\/lib\/etcd is not mounted/],
+    ['# /dev/b /var/lib/etcd ext4', /^$/],
+    ['/dev/b /var/lib ext4', /^$/],
+  ])('the data disk, with %s in /etc/fstab', async (line, expected) => {
+    const host = fakeRoot({ ...master, '/etc/fstab': `${line}\n` })
+
+    expect((await readHostFacts(host, ['unmounted'])).unmounted ?? '').toMatch(expected)
+  })
+
   test('no key leaves the host, even after a certificate that is cut short', async () => {
     const cut = { '/etc/kubernetes/pki/ca.crt': '-----BEGIN CERTIFICATE-----\nMII' }
     const host = fakeRoot({ ...master, ...cut })

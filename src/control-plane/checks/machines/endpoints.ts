@@ -67,8 +67,9 @@ export function endpointsOf(manifests: Manifests, address: string, hasAgent: boo
   ]
 }
 
+/** Nothing is verified, and loading the system's CAs would take most of the time. */
 const connect = (address: string): string =>
-  `timeout ${timeoutSeconds} openssl s_client -connect ${quoted(address)}`
+  `SSL_CERT_FILE=/dev/null timeout ${timeoutSeconds} openssl s_client -connect ${quoted(address)}`
 
 /** Prints the certificates that the server presents, and nothing of the session. */
 export function handshake({ addresses, serverName, client }: Endpoint): string {

@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import type { PrintedFile } from '../../../base/exec/probes.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import { certificateFiles, inKubernetes, kubeletPaths } from '../../../kube/kubeadm/paths.ts'
 import {
@@ -29,8 +30,31 @@ interface FileInUse {
 }
 
 const fields = 'certificate-authority|client-certificate|tlsCertFile|clientCAFile|serverTLSBootstrap'
-/** Only certificates and their paths leave the machine. Those in comments are not in use. */
-export const publicParts = `{ head -c 500000 | grep -av '^ *#' | grep -azoE -- '-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----|(${fields})(-data)?"?: *"?[[:alnum:]_./+=-]+' | tr '\\0' '\\n'; }`
+const publicParts = `-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----|(${fields})(-data)?"?: *"?[[:alnum:]_./+=-]+`
+
+/**
+ * Prints the files that exist, for `publicPartsIn`. Only certificates and their paths leave the machine. Those in
+ * comments are not in use. No `#` of a file gets past `sed`, so `-#` marks the change times and the start of each file.
+ */
+export const printPublicParts = (quotedPaths: string): string =>
+  `{ find -L ${quotedPaths} -maxdepth 0 -type f -printf '-#%Cs %p\\n' -exec sed -s -e '1i-#' -e '1F;10000,$d;/^ *#/d;y/#/!/' {} + |
+grep -azoE -- '-#[[:space:]]?[^[:cntrl:]]+|${publicParts}' | tr '\\0' '\\n'; } 2>/dev/null`
+
+export function publicPartsIn(output: string): Map<string, PrintedFile> {
+  const parts = output.split(/^-#/m)
+  const texts = new Map(
+    parts.map((part) => {
+      const [, path, text = ''] = /^\n([^\n]+)\n?(.*)/s.exec(part) ?? []
+      return [path, text]
+    }),
+  )
+  return new Map(
+    parts.flatMap((part): [string, PrintedFile][] => {
+      const [, changed, path] = /^(\d+) (.+)/.exec(part) ?? []
+      return path ? [[path, { text: texts.get(path) ?? '', changedSeconds: Number(changed) }]] : []
+    }),
+  )
+}
 
 const namesCertificates = /(cert-?file|ca-?file|certificate|certificate-authority|sni-cert-key)$/
 const namesConfiguration = /config(-file)?$/

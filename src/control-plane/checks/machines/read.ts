@@ -16,7 +16,7 @@ import { masterManifests } from '../../../core/plan/host-node.ts'
 import { inKubernetes } from '../../../kube/kubeadm/paths.ts'
 import { flagsOf, type Manifests } from '../../../kube/kubeadm/static-pod.ts'
 import { controllerProbes, type Endpoint, endpointsOf, handshake, quoted } from './endpoints.ts'
-import { filesInUse, kubeconfigsInUse, publicParts, type Setup } from './files.ts'
+import { filesInUse, kubeconfigsInUse, printPublicParts, publicPartsIn, type Setup } from './files.ts'
 
 /** Certificates that are kept together: in a file, in a field of a kubeconfig, or in a process. */
 export interface CertificateSource {
@@ -54,8 +54,7 @@ export interface MachineFacts {
 }
 
 const manifestOf = (name: string): string => inKubernetes(`manifests/${name}.yaml`)
-const print = (paths: readonly string[]): string | false =>
-  paths.length > 0 && printFiles(paths.map(quoted).join(' '), publicParts)
+const print = (paths: readonly string[]): string => printPublicParts(paths.map(quoted).join(' '))
 
 /** Changes nothing, and needs no agent. @throws Error if the machine cannot be read */
 export async function readMachine(
@@ -69,13 +68,12 @@ export async function readMachine(
     agent: 'systemctl is-active holdfast-agent',
     manifests: printFiles([...masterManifests, 'etcd-main'].map(manifestOf).join(' ')),
     kubelet: `tr '\\0' '\\n' 2>/dev/null </proc/$(systemctl show --property=MainPID --value kubelet)/cmdline`,
-    ps: 'ps -p 1',
-    ages: 'ps -e -o etimes= -o comm= | grep " kube"',
-    suspended: 'ps -ww -e -o stat= -o comm= -o cgroup= | grep ^T',
+    // Process 1 shows that `ps` works.
+    processes: `ps -ww -e -o pid= -o stat= -o etimes= -o comm= -o cgroup= | grep -E '^ *(1 |[0-9]+ +(T|[^ ]+ +[0-9]+ +kube))'`,
   })
-  const nowMs =
-    Number(textOf(required(first, 'clock', 'manifests', 'ps', 'ages', 'suspended'), 'clock')) * 1000
-  if (!first.get('ps')?.ok) throw new Error('it cannot list its processes; install procps')
+  const nowMs = Number(textOf(required(first, 'clock', 'manifests', 'processes'), 'clock')) * 1000
+  if (!first.get('processes')?.ok) throw new Error('it cannot list its processes; install procps')
+  const processes = linesOf(first, 'processes').map(processIn)
   const printed = filesIn(first, 'manifests')
   const manifests: Manifests = Object.fromEntries(
     masterManifests.flatMap((one) =>
@@ -93,10 +91,9 @@ export async function readMachine(
   const endpoints = endpointsOf(manifests, address, first.get('agent')?.ok ?? false)
   const probes = controllerProbes(manifests)
   const requests = { ...Object.fromEntries(endpoints.map((one) => [one.name, handshake(one)])), ...probes }
-  const [files, answers] = await Promise.all([
-    readInUse(host, setup),
-    runRequests(host, first.get('openssl')?.ok ? requests : {}),
-  ])
+  const known = filesInUse(setup).map(({ path }) => path)
+  const answers = await runRequests(host, { ...(first.get('openssl')?.ok && requests), files: print(known) })
+  const files = await withNamedFiles(host, setup, known, filesOf(answers))
   const served = endpoints.map((endpoint) => servedBy(endpoint, answers))
   return {
     name,
@@ -108,14 +105,13 @@ export async function readMachine(
       ),
       ...served.filter(({ certificates }) => certificates.length > 0),
     ],
-    kubeconfigUsers: kubeconfigUsers(setup, files, linesOf(first, 'ages'), nowMs),
+    kubeconfigUsers: kubeconfigUsers(setup, files, processes, nowMs),
     silent: endpoints.flatMap(({ name: server, isOptional }, at) =>
       isOptional || served[at]?.certificates.length ? [] : server,
     ),
-    suspended: linesOf(first, 'suspended').map((line) => {
-      const [, command = '', ...rest] = line.split(/\s+/)
-      return { name: command, cgroup: rest.join(' ') }
-    }),
+    suspended: processes.flatMap(({ state, command, cgroup }) =>
+      state.startsWith('T') ? { name: command, cgroup } : [],
+    ),
     controllers: Object.entries(probes).map(([controller, probe]) => ({
       name: controller,
       isHealthy:
@@ -135,16 +131,31 @@ function required(answers: Answers, ...names: string[]): Answers {
 
 type Files = ReadonlyMap<string, PrintedFile>
 
+const filesOf = (answers: Answers): Files => publicPartsIn(textOf(required(answers, 'files'), 'files'))
+
 /** Kubeconfigs and kubelet's configuration name further files. */
-async function readInUse(host: Host, setup: Setup): Promise<Files> {
-  const read = async (paths: readonly string[]): Promise<Files> =>
-    paths.length > 0
-      ? filesIn(required(await runProbes(host, { files: print(paths) }), 'files'), 'files')
-      : new Map()
-  const known = filesInUse(setup).map(({ path }) => path)
-  const files = await read(known)
+async function withNamedFiles(
+  host: Host,
+  setup: Setup,
+  known: readonly string[],
+  files: Files,
+): Promise<Files> {
   const further = filesInUse(setup, files).flatMap(({ path }) => (known.includes(path) ? [] : path))
-  return new Map([...files, ...(await read(further))])
+  if (further.length === 0) return files
+  return new Map([...files, ...filesOf(await runProbes(host, { files: print(further) }))])
+}
+
+interface Process {
+  state: string
+  ageSeconds: number
+  /** The first 15 characters of its name. */
+  command: string
+  cgroup: string
+}
+
+function processIn(line: string): Process {
+  const [, state = '', age, command = '', ...rest] = line.trim().split(/\s+/)
+  return { state, ageSeconds: Number(age), command, cgroup: rest.join(' ') }
 }
 
 /** PEM may be indented, as in YAML. Pure. */
@@ -180,20 +191,19 @@ const servedBy = ({ name }: Endpoint, answers: Answers): CertificateSource => ({
   certificates: parseCertificates(textOf(answers, name)),
 })
 
-/** @param ages lines with the age of a process in seconds, and the first 15 characters of its name */
 function kubeconfigUsers(
   setup: Setup,
   files: Files,
-  ages: readonly string[],
+  processes: readonly Process[],
   nowMs: number,
 ): KubeconfigUser[] {
   return kubeconfigsInUse(setup).flatMap(({ name, file }) => {
     const { text = '', changedSeconds = 0 } = files.get(file) ?? {}
     const certificate = embeddedIn(text, 'client-certificate')[0]?.[0]
     // A pod may run another process with this name, so the youngest one counts.
-    const seconds = ages
-      .map((line) => line.trim().split(/\s+/))
-      .flatMap(([age, command]) => (command === name.slice(0, 15) ? Number(age) : []))
+    const seconds = processes.flatMap(({ command, ageSeconds }) =>
+      command === name.slice(0, 15) ? ageSeconds : [],
+    )
     if (!certificate || seconds.length === 0) return []
     return {
       name,

@@ -28,13 +28,16 @@ export const authorityIdOf = (text: string | undefined): string | undefined =>
   tryCall(() => sha256Of(new X509Certificate(text ?? '').publicKey.export({ type: 'spki', format: 'der' })))
 
 /** Pure. @param textOf reads one of `certificateFiles` */
-export const masterCertificates = (textOf: (file: string) => string | undefined): MasterCertificate[] =>
-  issuedCertificates.flatMap(([name, file, authority]) => {
-    const [certificate, ca] = [certificateIn(textOf(file)), certificateIn(textOf(authority))]
+export const masterCertificates = (textOf: (file: string) => string | undefined): MasterCertificate[] => {
+  const authorities = new Set(issuedCertificates.map(([, , authority]) => authority))
+  const cas = new Map([...authorities].map((file) => [file, certificateIn(textOf(file))]))
+  return issuedCertificates.flatMap(([name, file, authority]) => {
+    const [certificate, ca] = [certificateIn(textOf(file)), cas.get(authority)]
     if (!certificate) return []
     const isOwn = !ca || certificate.verify(ca.publicKey)
     return { name, file, certificate, isOwn, authority, ca, expiresMs: Date.parse(certificate.validTo) }
   })
+}
 
 /** `DNS:kubernetes, IP Address:10.96.0.1` → the names alone. */
 export const namesIn = ({ subjectAltName = '' }: X509Certificate): string[] =>

@@ -12,10 +12,11 @@ import { noProxyIn } from '../../../kube/network/no-proxy.ts'
 import { fingerprintFormat } from './applied-settings.ts'
 import { authorityIdOf, certificateIn, masterCertificates, namesIn } from './certificates.ts'
 import { memberMemoryFormat, whyUnmounted } from './data-disk.ts'
+import { kubeVipImage } from './kube-vip.ts'
 import * as paths from './paths.ts'
 import { editsFile, inheritedEditsFile, manifestsIn } from './paths.ts'
 import * as probes from './probes.ts'
-import { addresses, credentials, exists, files, routes, texts, unitProperty, versionOf } from './probes.ts'
+import { addresses, credentials, exists, files, routes, texts, versionOf } from './probes.ts'
 import { parsePrinted } from './read-files.ts'
 import { settingsFormat } from './settings.ts'
 
@@ -29,9 +30,10 @@ const isGuarded = derive(
   (found, own) => found.get(paths.guardFile)?.includes(`[ -d ${dataFolderIn(own)}/member ]`) ?? false,
 )
 
+const activeUnits = probes.activeAmong([paths.balancerUnit, paths.gatewayUnit, paths.agentUnit])
 const whileActive = (unit: string, file: string): Fact<string | undefined> =>
-  derive([unitProperty(unit, 'ActiveState'), texts], (state, found) =>
-    state === 'active' ? (found.get(file) ?? '') : undefined,
+  derive([activeUnits, texts], (active, found) =>
+    active.includes(unit) ? (found.get(file) ?? '') : undefined,
   )
 
 const expiringWithin = (ms: number): Fact<string[]> =>
@@ -99,18 +101,20 @@ export const hostFacts = {
    */
   serverAddresses: probe(
     `set -f -- $([ -e ${paths.endpointFile} ] || sed -n 's|.* server: "*https://\\([^:"]*\\).*|\\1|p' "$@" 2>/dev/null)
-[ $# = 0 ] || RES_OPTIONS='timeout:1 attempts:2' timeout 10 getent ahostsv4 "$1" || [ $? = 2 ]`,
+[ $# = 0 ] || RES_OPTIONS='timeout:1 attempts:2' getent ahostsv4 "$1" || [ $? = 2 ]`,
     (output): string[] => [...new Set(output.match(/^[\d.]+(?=\s)/gm))],
     { args: ['admin.conf', 'kubelet.conf'].map(inKubernetes), waitsFor: 'dns' },
   ),
   /** Its kube-vip manifests, running or not, by their path in /etc/kubernetes. */
-  kubeVip: derive(
-    [probes.kubeVip],
-    (lines): Record<string, string> =>
-      Object.fromEntries(
-        lines.toSorted().flatMap((line) => [...parsePrinted(line.slice(kubernetesFolder.length + 1))]),
-      ),
-  ),
+  kubeVip: derive([probes.kubeVip, texts], (lines, found): Record<string, string> => {
+    const own = [...found].filter(
+      ([path, text]) => probes.ownManifests.includes(path) && kubeVipImage.test(text),
+    )
+    const all = [...own, ...lines.flatMap((line) => [...parsePrinted(line)])]
+    return Object.fromEntries(
+      all.map(([path, text]) => [path.slice(kubernetesFolder.length + 1), text]).sort(),
+    )
+  }),
   /** The running daemons that can move a VIP: `keepalived` or `kube-vip`. */
   vipDaemons: derive([search(`grep -hxE 'keepalived|kube-vip' /proc/[0-9]*/comm`)], (all) => [
     ...new Set(all),
@@ -161,9 +165,9 @@ export const hostFacts = {
   /** The configuration of keepalived or nginx, if it runs for other nodes. */
   gateway: whileActive(paths.gatewayUnit, paths.gatewayConfig),
   /** Why its etcd data cannot be seen. */
-  unmounted: derive([probes.fstab, probes.mounts, pods, texts], (fstab, mounts, own, found) => {
+  unmounted: derive([probes.mountTables, pods, texts], (tables, own, found) => {
     const memory = memberMemoryFormat.tryParse(found.get(paths.memberFile) ?? '', paths.memberFile)
-    return whyUnmounted({ dataFolder: dataFolderIn(own), memory, fstab, mounts })
+    return whyUnmounted({ dataFolder: dataFolderIn(own), memory, ...tables })
   }),
   /** Does not start etcd without data. */
   isGuarded,

@@ -9,6 +9,8 @@ import { fileContents } from './read-files.ts'
 
 /** The probes from which a host's facts are derived. Private keys and passwords never leave the host. */
 
+export const ownManifests = masterManifests.map((name) => `${paths.manifestsFolder}/${name}.yaml`)
+
 export const texts = fileContents([
   ...masterManifests.flatMap((name) => [...paths.manifestPlaces(name), paths.spareManifest(name)]),
   ...[paths.copiedList, paths.guardFile, paths.settingsFile, paths.installedFile, paths.statusFile],
@@ -38,10 +40,18 @@ export const backups = search(
   },
 )
 export const guardedOrBooted = search(`stat -c %Y ${paths.guardFile}; sed -n 's/^btime //p' /proc/stat`)
-export const fstab = probe(`[ ! -e /etc/fstab ] || awk '$1 !~ /^#/ { print "-", $2 }' /etc/fstab`, String)
-export const mounts = probe(`awk '!/\\/kubelet\\/| \\/run\\// { print "-", $2 }' /proc/mounts`, String)
+/** Only the mount points, because the options may hold passwords. */
+export const mountTables = probe(
+  `[ ! -e /etc/fstab ] || set -- /etc/fstab
+awk '$1 !~ /^#/ && (NR > FNR || !/\\/kubelet\\/| \\/run\\//) { print FILENAME, $2 }' /proc/mounts "$@"`,
+  (output) => {
+    const linesOf = (file: string): string => output.match(new RegExp(`^${file} .*`, 'gm'))?.join('\n') ?? ''
+    return { fstab: linesOf('/etc/fstab'), mounts: linesOf('/proc/mounts') }
+  },
+)
+/** Leaves out the control plane's manifests, which `texts` has. */
 export const kubeVip = search(
-  `find -L "$@" -maxdepth 1 -type f ! -name '.*' -exec grep -q '${kubeVipImage.source}' {} ';' -printf '%p ' -exec base64 -w0 {} ';' -printf '\\n'`,
+  `find -L "$@" -maxdepth 1 -type f ! -name '.*' ${ownManifests.map((path) => `! -path ${path}`).join(' ')} -exec grep -q '${kubeVipImage.source}' {} ';' -printf '%p ' -exec base64 -w0 {} ';' -printf '\\n'`,
   { args: ['manifests', standbyFolder].map(inKubernetes) },
 )
 export const keepalived = search(
@@ -64,6 +74,18 @@ export const unitProperty = (unit: string, name: string): Fact<string> =>
   probe(`systemctl show --property=${name} --value ${unit}`, (output) => matchIn(output, /^(\S+)$/m), {
     waitsFor: 'systemd',
   })
+
+/** Those of the units that are active. */
+export const activeAmong = (units: readonly string[]): Fact<string[]> =>
+  probe(
+    `systemctl show --property=ActiveState --value ${units.join(' ')}`,
+    (output) => {
+      const states = output.match(/^\S+$/gm) ?? []
+      if (states.length !== units.length) throw new Error(`unexpected output: ${output || 'none'}`)
+      return units.filter((_, at) => states[at] === 'active')
+    },
+    { waitsFor: 'systemd' },
+  )
 
 /** Undefined if the program is not installed. */
 export const versionOf = (program: string, args: string): Fact<string | undefined> =>
