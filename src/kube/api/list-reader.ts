@@ -27,9 +27,13 @@ export function parseObject(text: string, keepNulls = false): unknown {
 /** An item is an object directly in the list's array. A Kubernetes list has no other array at this depth. */
 const itemsAt = '{['
 
+/**
+ * What the reader can skip. Outside a string, that includes whole strings without escapes, which saves most of its
+ * steps. The repeats are limited, because each takes room on the stack of the regular expression.
+ */
+const skipped = { outside: /[^"{}[\]]*(?:"[^"\\]*"[^"{}[\]]*){0,100}/y, inside: /[^"\\]*/y }
+
 export function listReader(onItem: (item: unknown) => void, keepNulls = false): ListReader {
-  const outside = /["{}[\]]/g
-  const inside = /["\\]/g
   /** The brackets that are open, up to the depth of items. */
   let open = ''
   /** How many brackets of the current item are open. */
@@ -50,11 +54,12 @@ export function listReader(onItem: (item: unknown) => void, keepNulls = false): 
       let from = 0
       let at = isEscaped && text !== '' ? 1 : 0
       if (text !== '') isEscaped = false
-      for (;;) {
-        const pattern = isInString ? inside : outside
+      while (at < text.length) {
+        const pattern = isInString ? skipped.inside : skipped.outside
         pattern.lastIndex = at
-        if (!pattern.test(text)) break
-        at = pattern.lastIndex
+        pattern.test(text)
+        if (pattern.lastIndex === text.length) break
+        at = pattern.lastIndex + 1
         const sign = text[at - 1]
         if (sign === '\\') {
           isEscaped = at === text.length

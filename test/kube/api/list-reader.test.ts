@@ -36,3 +36,12 @@ test('an item is handed over before the list ends, and a list that is cut off is
   expect(found).toEqual([{ a: 1 }])
   expect(reader.end).toThrow(SyntaxError)
 })
+
+test('an item with a million strings in a row arrives whole', () => {
+  const items = [{ words: Array.from({ length: 1_000_000 }, (_, at) => (at % 333 ? 'a]' : '"}')) }, {}]
+  const found: unknown[] = []
+
+  listReader((one) => found.push(one)).push(JSON.stringify({ items }))
+
+  expect(JSON.stringify(found)).toBe(JSON.stringify(items))
+})
