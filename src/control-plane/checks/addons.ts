@@ -1,6 +1,7 @@
 import { isDefaultClass, storageClasses } from '../../agent/addons/default-class.ts'
 import { isOurs, type Service } from '../../agent/addons/load-balancer/addresses.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
+import { apiServicesPath } from '../../kube/api/admission.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { type ApiService, condition, isTrue } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
@@ -44,7 +45,7 @@ const metricsCheck: ApiCheck = {
   title: 'Metrics are served',
   async run(context) {
     const [services, nodes] = await Promise.all([
-      context.objects<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices'),
+      context.objects<ApiService>(apiServicesPath),
       context.nodes(),
     ])
     const service = services.find(({ metadata }) => metadata?.name === 'v1beta1.metrics.k8s.io')

@@ -2,7 +2,7 @@ import { nodeLeasesPath } from '../../base/constants.ts'
 import { messageOf } from '../../base/errors.ts'
 import { definitionOf } from '../../clouds/registry.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { type Blocker, blockerIn, webhookPaths } from '../../kube/api/admission.ts'
+import { apiServicesPath, type Blocker, blockerIn, webhookPaths } from '../../kube/api/admission.ts'
 import { exemptionName, hasExemption } from '../../kube/api/exempt-joining.ts'
 import {
   type ApiService,
@@ -160,7 +160,7 @@ async function ofControllers(context: ApiContext): Promise<Refusal[]> {
 
 /** Webhooks and aggregated APIs that apiservers cannot call by pod IP. */
 async function behindExternalNames(context: ApiContext): Promise<string[]> {
-  const paths = [...webhookPaths, '/apis/apiregistration.k8s.io/v1/apiservices']
+  const paths = [...webhookPaths, apiServicesPath]
   const [services, ...lists] = await Promise.all([
     context.objects<Service>('/api/v1/services'),
     ...paths.map((path) => context.objects<Caller>(path)),

@@ -1,5 +1,5 @@
 import type { X509Certificate } from 'node:crypto'
-import { webhookPaths } from '../../kube/api/admission.ts'
+import { apiServicesPath, webhookPaths } from '../../kube/api/admission.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { goDurationMs } from '../../kube/api/duration.ts'
 import type { ApiService, ConfigMap, WebhookConfiguration } from '../../kube/api/objects.ts'
@@ -184,7 +184,7 @@ interface Definition extends KubeObject {
 /** The CAs with which apiservers call webhooks and aggregated APIs, and the one that joining nodes get. */
 async function storedAuthorities(context: ApiContext): Promise<CertificateSource[]> {
   const [services, infos, definitions, ...configurations] = await Promise.all([
-    context.objects<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices'),
+    context.objects<ApiService>(apiServicesPath),
     context.objects<ConfigMap>(
       '/api/v1/namespaces/kube-public/configmaps?fieldSelector=metadata.name%3Dcluster-info',
     ),

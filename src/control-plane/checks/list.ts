@@ -1,5 +1,6 @@
 import { installedLabel, ports } from '../../base/constants.ts'
 import { mapLimit } from '../../base/pool.ts'
+import { apiServicesPath } from '../../kube/api/admission.ts'
 import {
   type ApiService,
   type ClusterRoleBinding,
@@ -131,7 +132,7 @@ export const apiServices: ApiCheck = {
   name: 'api-services',
   title: 'Every APIService is available',
   async run(context) {
-    const all = await context.objects<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices')
+    const all = await context.objects<ApiService>(apiServicesPath)
     const unavailable = all.filter((one) => !isTrue(one, 'Available'))
     const isNew = ({ metadata }: ApiService): boolean =>
       Date.now() - Date.parse(metadata?.creationTimestamp ?? '') < youngMs

@@ -10,11 +10,10 @@ import { keys } from '../../state/store/keys.ts'
 import { readInputs, textsOf } from '../../state/store/settings.ts'
 import { waitForResults } from '../checks/run.ts'
 import type { ControlPlane } from '../control-plane.ts'
+import type { KeyRotation } from '../rotation.ts'
 import { checkHosts } from './checks/checks.ts'
 import { splitBrainProblems, unlistedEtcdHosts } from './checks/split-brain.ts'
 import { administratorOf, issuePair } from './connect/kubeconfig.ts'
-import { fetchNewBackup } from './etcd/backups.ts'
-import { surveyHosts } from './etcd/survey.ts'
 import { desiredAgentSettings, settingsFor } from './host/agent-settings.ts'
 import { readHostFacts } from './host/facts.ts'
 import { borrowedBackupKey, readSpecCache } from './host/revision.ts'
@@ -22,20 +21,14 @@ import type { Access } from './observe/access.ts'
 import { hostSettings } from './observe/settings.ts'
 import { spareFindings, standingBy } from './observe/spares.ts'
 import { readSnapshotKeys } from './pki/snapshot-key.ts'
-import { planMove } from './rescue/move.ts'
-import { planRenewal } from './rescue/renewal.ts'
 import { readCopy } from './revisions/copies.ts'
 import type { Move } from './revisions/moves.ts'
-import { kubeadmRotation } from './rotation/rotate.ts'
-import { provideEtcdTools } from './steps/etcd-tools.ts'
-import { renewCertificates } from './steps/masters.ts'
-import { provideEtcdutl } from './steps/start-agents.ts'
 import type { StepContext } from './steps/step-context.ts'
 
 export interface KubeadmCluster {
   context: StepContext
   declaration: Declaration
-  /** Access for checks, which counts anything slower than this as down. */
+  /** Access for one round of checks, which counts anything slower than this as down. */
   checkAccess(timeoutMs: number): Access
   /** Drops all cached clients. */
   reconnect(): StepContext
@@ -93,6 +86,7 @@ export function kubeadmControlPlane({
       .toSorted(({ status }) => (status?.leaderId === status?.memberId ? 1 : -1))
     if (isExternal && serving[0]?.status) {
       const host = await Promise.any(context.masters.map((one) => one.run(['true']).then(() => one)))
+      const { provideEtcdTools } = await import('./steps/etcd-tools.ts')
       await provideEtcdTools(context, host, serving[0].status.version)
       return host
     }
@@ -103,8 +97,12 @@ export function kubeadmControlPlane({
     return host
   }
 
+  const rotation = async (): Promise<KeyRotation> =>
+    (await import('./rotation/rotate.ts')).kubeadmRotation(context, reconnect)
+
   return {
-    ...kubeadmRotation(context, reconnect),
+    planRotation: async (keys) => (await rotation()).planRotation(keys),
+    purgeOldKeys: async (...request) => (await rotation()).purgeOldKeys(...request),
     administrator: () => administratorOf(context, cluster.spec),
     issueCertificate: async (group, lastsMs, name = 'kubernetes-admin') =>
       issuePair((await context.readyMaster()).host, { name, group, lastsMs }),
@@ -139,17 +137,19 @@ export function kubeadmControlPlane({
     },
     // An administrator may have installed any version, and the plan checks the rest.
     checkUpgrade: async () => {},
-    renewCertificates: ({ id }, progress) => renewCertificates({ ...reconnect(), progress }, [id]),
-    planRenewal: () => planRenewal(reconnect),
+    renewCertificates: async ({ id }, progress) =>
+      (await import('./steps/masters.ts')).renewCertificates({ ...reconnect(), progress }, [id]),
+    planRenewal: async () => (await import('./rescue/renewal.ts')).planRenewal(reconnect),
     async backUp(_, manual) {
       await createKeys()
       const host = await masterForBackup()
       const facts = new Map([[host.name, await readHostFacts(host)]])
       const desired = await desiredAgentSettings(store, cluster, await agents.sha256())
       const settings = settingsFor(desired, { name: host.name, internalIp: '', role: 'master' }, facts)
+      const { provideEtcdutl } = await import('./steps/start-agents.ts')
       await provideEtcdutl(context, host)
       return manual
-        ? fetchNewBackup(context, home, host, { settings })
+        ? (await import('./etcd/backups.ts')).fetchNewBackup(context, home, host, { settings })
         : agents.run(host, 'backup', { settings })
     },
     lineage() {
@@ -161,6 +161,8 @@ export function kubeadmControlPlane({
     },
     snapshotKeys: () => readSnapshotKeys(context.masters),
     async surveyData(request) {
+      const { surveyHosts } = await import('./etcd/survey.ts')
+      const { planMove } = await import('./rescue/move.ts')
       return request.asStep(() =>
         surveyHosts(reconnect(), request, report, () => planMove(reconnect, publishMoves)),
       )

@@ -16,15 +16,12 @@ import type { ControlPlaneProvider } from '../control-plane.ts'
 import { type Agents, openAgents, softwareOfHosts } from './connect/agents.ts'
 import { type OperatorLock, withOperatorLock } from './connect/operator-lock.ts'
 import { kubeadmControlPlane } from './control-plane.ts'
-import { backupsOfHosts } from './etcd/backups.ts'
 import { refuseExternalEtcd } from './host/external-etcd.ts'
 import { type Access, openAccess } from './observe/access.ts'
 import { fetchEvents, fetchRepairs } from './observe/events.ts'
-import { planKubeadm } from './plan/plan.ts'
 import { publishMoves } from './revisions/publish.ts'
 import { type HostRevisions, hostRevisions } from './revisions/revisions.ts'
 import { surveySpec } from './revisions/sync.ts'
-import { changeHosts } from './steps/change-hosts.ts'
 import type { StepContext } from './steps/step-context.ts'
 
 /** The contract, and what the commands for existing hosts need in addition. */
@@ -114,7 +111,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       return kubeadmControlPlane({
         context: contextOf(cluster),
         declaration,
-        checkAccess: (timeoutMs) => access(cluster, timeoutMs),
+        checkAccess: (timeoutMs) => access(cluster, timeoutMs).round(),
         home,
         report,
         publishMoves: (moves) => publishMoves(revisions.context, cluster.metadata.name, moves),
@@ -125,6 +122,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       })
     },
     async plan(declaration, request) {
+      const { planKubeadm } = await import('./plan/plan.ts')
       const [inventory, { steps, problems, losses }] = await Promise.all([
         cloud.observe(declaration.cluster.metadata.name, { needsWorkers: false }),
         planKubeadm({ store, agents, access }, declaration, request),
@@ -145,6 +143,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
         reportStep({ type: 'step-progress', id: `${step.action} ${step.where}`, detail })
       const stored = await read(cluster)
       const declaration = step.masters ? withHostRoles(stored, { masters: step.masters }) : stored
+      const { changeHosts } = await import('./steps/change-hosts.ts')
       await changeHosts({ ...contextOf(declaration.cluster), progress, drain }, step)
     },
     async withOperatorLock(cluster, action, options = {}) {
@@ -173,7 +172,8 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       return host
     },
     followMarks: async (machineId) => agents.run(await cloud.host(machineId), 'follow-marks'),
-    backups: async (cluster) => backupsOfHosts(home, await mastersOf(cluster), report),
+    backups: async (cluster) =>
+      (await import('./etcd/backups.ts')).backupsOfHosts(home, await mastersOf(cluster), report),
     repairs: (cluster) => fetchRepairs(healingOf(cluster.spec) ? access(cluster).masters : []),
     events: async (cluster) => fetchEvents(store, cluster, await mastersOf(cluster)),
   }

@@ -1,5 +1,5 @@
 import { mapLimit } from '../../base/pool.ts'
-import { endpointSlicesPath, webhookPaths } from '../../kube/api/admission.ts'
+import { apiServicesPath, endpointSlicesPath, webhookPaths } from '../../kube/api/admission.ts'
 import {
   type ApiService,
   condition,
@@ -56,7 +56,7 @@ export async function listWebhooks(source: Source): Promise<Call[]> {
 
 export async function listAggregatedApis(source: Source): Promise<Call[]> {
   const calls: Call[] = []
-  await source.each<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices', (one) => {
+  await source.each<ApiService>(apiServicesPath, (one) => {
     const { metadata, spec } = one
     if (!spec?.service) return
     const available = condition(one, 'Available')

@@ -1,5 +1,6 @@
 import { messageOf } from '../../base/errors.ts'
 import { mapLimit } from '../../base/pool.ts'
+import { apiServicesPath } from '../../kube/api/admission.ts'
 import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
 import type { ApiService } from '../../kube/api/objects.ts'
 import type { KeyValues } from '../../kube/etcd/key-values.ts'
@@ -59,7 +60,7 @@ export const typeOfResource = (resource: Resource): string =>
 
 /** Lists each resource in its preferred version. Skips aggregated APIs, which store their objects elsewhere. */
 export async function discover({ api, etcd }: Side, unreadable: Unreadable[]): Promise<Resource[]> {
-  const { items } = await api.list<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices')
+  const { items } = await api.list<ApiService>(apiServicesPath)
   const aggregated = items.flatMap(({ spec }) => (spec?.service ? [`${spec.group}/${spec.version}`] : []))
   const custom = items.flatMap(({ metadata, spec }) =>
     metadata?.labels?.['kube-aggregator.kubernetes.io/automanaged'] === 'true' ? [spec?.group] : [],

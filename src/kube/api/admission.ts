@@ -82,3 +82,5 @@ export const endpointSlicesPath = ({ namespace, name }: { namespace: string; nam
 /** Whether a write was rejected because kube-controller-manager has not yet initialized a new namespace or quota. */
 export const isNamespaceUnprepared = (message: string): boolean =>
   /error looking up service account|status unknown for quota/.test(message)
+
+export const apiServicesPath = '/apis/apiregistration.k8s.io/v1/apiservices'

@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream'
 import type { SecureContext } from 'node:tls'
 import { messageOf } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
+import { softLimit } from '../../base/pool.ts'
 import { grpcCall, unimplemented } from '../../base/system/grpc.ts'
 import { ConnectionError, readText, sendRequest } from '../../base/system/http.ts'
 import { within } from '../../base/time-limit.ts'
@@ -21,6 +22,8 @@ export interface EtcdConnection extends EtcdIdentity {
   endpoints: readonly string[]
   /** Timeout for the whole call. Default 5,000. */
   timeoutMs?: number
+  /** How long a call waits for a busy connection before it opens another. Default: not at all. */
+  sharesConnectionMs?: number
   /** Resolves seat hostnames, which are not in DNS. */
   lookup?: (host: string) => string | undefined
   /** URL of an HTTPS proxy. */
@@ -157,7 +160,13 @@ export function openGateway(connection: EtcdConnection): Gateway {
     return body
   }
 
-  return { call, text, rpc, close: () => agent.destroy() }
+  const inTurn = connection.sharesConnectionMs ? softLimit(1, connection.sharesConnectionMs) : undefined
+  return {
+    call: inTurn ? (...request) => inTurn(() => call(...request)) : call,
+    text,
+    rpc,
+    close: () => agent.destroy(),
+  }
 }
 
 const isRead = (path: string): boolean => /\/(list|range|status|hashkv)$/.test(path)

@@ -1,5 +1,4 @@
 import { ports } from '../../base/constants.ts'
-import { softLimit } from '../../base/pool.ts'
 import type { RunningEtcd } from '../../core/healing/cluster.ts'
 import { generationOf } from '../../core/quorum/records.ts'
 import type { EtcdName } from '../../spec/types.ts'
@@ -28,13 +27,18 @@ export interface EtcdClients {
   close(): void
 }
 
+/** A request waits this long for the connection of another. Either one may fail alone. */
+const sharesConnectionMs = 300
+
 /** One lazily created client per member. */
 export function etcdClients(identity: EtcdAccess['identity'], timeoutMs: number): EtcdClients {
   const clients = new Map<string, EtcdClient>()
   return {
     of({ address }, etcd) {
       const endpoint = `https://${address}:${ports.etcd[etcd].client}`
-      const client = clients.get(endpoint) ?? etcdClient({ endpoints: [endpoint], ...identity, timeoutMs })
+      const client =
+        clients.get(endpoint) ??
+        etcdClient({ endpoints: [endpoint], ...identity, timeoutMs, sharesConnectionMs })
       clients.set(endpoint, client)
       return client
     },
@@ -56,9 +60,6 @@ export interface EtcdView<Master = EtcdMaster> {
   }[]
 }
 
-/** A member's second request waits this long for the connection of its first. Either one may fail alone. */
-const sharesConnectionMs = 300
-
 /** Queries all members in parallel. Works without quorum. */
 export async function viewEtcd<Master extends EtcdMaster>(
   clients: EtcdClients,
@@ -68,10 +69,9 @@ export async function viewEtcd<Master extends EtcdMaster>(
   const statuses = await Promise.all(
     masters.map(async (machine) => {
       const client = clients.of(machine, etcd)
-      const inTurn = softLimit(1, sharesConnectionMs)
       const [status, list] = await Promise.all([
-        inTurn(() => client.status()).catch(() => undefined),
-        inTurn(() => client.memberList({ linearizable: true })).catch(() => undefined),
+        client.status().catch(() => undefined),
+        client.memberList({ linearizable: true }).catch(() => undefined),
       ])
       return { machine, status, serves: list !== undefined, list }
     }),

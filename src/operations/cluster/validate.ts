@@ -8,6 +8,8 @@ import {
 } from '../../control-plane/checks/check.ts'
 import { withLockoutNamed } from '../../control-plane/checks/lockout.ts'
 import { isAwaited, toleratedByChanges } from '../../control-plane/checks/tolerance.ts'
+import { apiServicesPath } from '../../kube/api/admission.ts'
+import { rookGroup } from '../../kube/api/ceph.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import type { Seen } from '../diagnosis/check.ts'
@@ -77,9 +79,15 @@ export async function validateCluster(
   }
   const check = (limit: Waiting) => controlPlane.check({ ...scope, waiting: limit })
   const seen: Seen = {}
+  let mayHaveRook = true
   const beside: ExtraChecks = async (context, isAdopted) => {
     if (!options.withAddons) return []
     seen.inventory = await context.inventory().catch(() => undefined)
+    // The other checks list these too. Kubernetes registers one for each group of custom resources.
+    mayHaveRook = await context.objects(apiServicesPath).then(
+      (all) => all.some(({ metadata }) => metadata?.name?.endsWith(`.${rookGroup}`)),
+      () => true,
+    )
     if (!options.trial || (isAdopted && options.trial !== 'always')) {
       // After a smoke test, this list would be out of date.
       const { systemPods } = await import('../diagnosis/check.ts')
@@ -122,7 +130,7 @@ export async function validateCluster(
   }
   const hasRook = charts.length > 0 && cluster.declaration.cluster.spec.addons.rook
   const isUnreachable = results.some(({ name, ok }) => !ok && (name === 'api' || name === 'apiservers'))
-  if (hasRook || (options.withAddons && !isUnreachable)) {
+  if (hasRook || (options.withAddons && !isUnreachable && mayHaveRook)) {
     const { checkCeph } = await import('../ceph/check.ts')
     ofCharts.push(...(await untilPassed(() => checkCeph(cluster), chartsPauseMs)))
   }

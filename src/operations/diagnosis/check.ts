@@ -19,7 +19,7 @@ import { firstOf } from '../../spec/nearest.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { knownSecrets, redactor } from '../support/redact.ts'
-import { type Diagnosed, diagnoseMachines, readBootFindings } from './diagnose.ts'
+import type { Diagnosed } from './diagnose.ts'
 import type { Redact } from './logs.ts'
 import { asSuspect, mentions, nameOf, type Symptom, symptomOf } from './pods.ts'
 
@@ -39,6 +39,9 @@ export interface Seen {
   /** The result of `systemPods`. */
   pods?: readonly Pod[] | undefined
 }
+
+/** A healthy cluster needs no diagnosis, which has many modules to load. */
+const diagnosis = () => import('./diagnose.ts')
 
 const logsErrors = 'logs errors'
 
@@ -70,8 +73,10 @@ export async function checkSystemComponents(
   const arePodsHealthy = seen.pods && symptomsOf(seen.pods, failed).length === 0
   const [found, ofPods] = await Promise.all([
     suspects(cluster, failed, seen.inventory)
-      .then((machines) =>
-        machines.length > 0 ? diagnoseMachines(cluster, machines, secrets ?? []) : undefined,
+      .then(async (machines) =>
+        machines.length > 0
+          ? (await diagnosis()).diagnoseMachines(cluster, machines, secrets ?? [])
+          : undefined,
       )
       .catch(() => undefined),
     failed.some(isApiCheck)
@@ -147,7 +152,7 @@ export async function diagnoseCluster(operation: Operation, cluster: Cluster): P
   const masters = (await machinesOf(cluster)).filter(
     ({ role, state }) => role !== 'node' && state === 'running',
   )
-  return diagnoseMachines(cluster, masters, await knownSecrets(operation, cluster))
+  return (await diagnosis()).diagnoseMachines(cluster, masters, await knownSecrets(operation, cluster))
 }
 
 /** Each of these logs errors while an earlier one is down. */
@@ -188,6 +193,7 @@ export async function checkNextBoot(
   const all = (declaration.cluster.spec.hosts ?? []).map((host) => host.name)
   if (all.length === 0) return []
   const names = all.filter((host) => !isDown(host))
+  const { readBootFindings } = await diagnosis()
   const found = await readBootFindings(name, await Promise.all(names.map((one) => cloud.host(one))))
   const problems = found.flatMap((one) =>
     typeof one === 'string' ? [] : one.map((finding) => `after a reboot, ${oneLine(finding)}`),

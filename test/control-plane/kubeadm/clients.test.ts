@@ -54,6 +54,40 @@ test('callers that need the API at the same time share one probe of each master'
   await expect.poll(() => masters.map(({ state }) => state.probes), { timeout: 20_000 }).toEqual([1, 1, 1])
 })
 
+test('a round probes each master once, and the next round probes again', async () => {
+  const masters = await Promise.all(['a', 'b', 'c'].map(master))
+  const clients = clientsOf(masters)
+
+  for (const round of [clients.round(), clients.round()]) {
+    await Promise.all(masters.map(({ host }) => round.requireReady(host)))
+    await round.api()
+    await round.readyMaster()
+  }
+
+  expect(masters.map(({ state }) => state.probes)).toEqual([2, 2, 2])
+})
+
+test('a round moves to another master once its own fails', async () => {
+  const [a, b] = await Promise.all(['a', 'b'].map(master))
+  const round = clientsOf([a, b]).round()
+  const [own, other] = (await round.readyMaster()).host.name === 'a' ? [a, b] : [b, a]
+
+  own.state.isReady = false
+
+  expect(await round.readApi((api) => api.rawGet('/version'))).toBe(other.host.name)
+  expect((await round.readyMaster()).host).toBe(other.host)
+})
+
+test('a round notices an apiserver that only serves its open connections', async () => {
+  const only = await master('a')
+  const clients = clientsOf([only])
+  await clients.round().api()
+
+  only.host.relay = () => Promise.reject(new Error('refused'))
+
+  await expect(clients.round().requireReady(only.host)).rejects.toThrow(/refused/)
+})
+
 test('a later caller gets a new probe, after a success and after a failure', async () => {
   const only = await master('a')
   const clients = clientsOf([only])

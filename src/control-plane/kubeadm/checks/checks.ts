@@ -4,8 +4,6 @@ import { once } from '../../../base/once.ts'
 import { softLimit } from '../../../base/pool.ts'
 import type { Machine } from '../../../core/inventory.ts'
 import { hasControlPlane, isManaged } from '../../../core/plan/host-node.ts'
-import { kubeApi } from '../../../kube/api/api.ts'
-import { readinessPath } from '../../../kube/balancer/render.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
 import { hasSpares } from '../../../spec/host-roles.ts'
 import { counted } from '../../../spec/nearest.ts'
@@ -47,6 +45,7 @@ import { splitBrainProblems } from './split-brain.ts'
 /** Each request that runs in parallel needs an `ssh` process. */
 const kubeletsAtOnce = 3
 const kubeletTimeoutMs = 5_000
+const otherRequests = { atOnce: 2, maxDelayMs: 1_000 }
 
 /** Runs the health checks for a cluster on existing hosts, through one of its masters. See `Upkeep.check`. */
 export async function checkHosts(
@@ -88,17 +87,22 @@ export async function checkHosts(
     counted(workers.length, 'worker'),
   )
   const shared = sharedAddress(cluster.spec.balancer, observed.nodes)
-  const balancer = shared
-    ? await sharedEndpoint(access, observed, shared)
-    : await keptEndpoint(access, observed)
   const backups = recentBackups(observed, cluster)
   // Holdfast could not apply the remedies to a cluster with external etcd.
   const advises = isThorough && !observed.configuration.etcd?.external
+  const [balancer, split, redirect, podNetwork, ...further] = await Promise.all([
+    shared ? sharedEndpoint(access, observed, shared) : keptEndpoint(access, observed),
+    splitBrain(access, observed),
+    redirects(access, observed),
+    advises ? podNetworkEndpoint(access, observed, cluster) : undefined,
+    isThorough ? settingsChecks(access, declaration, observed, isQuick) : [],
+    isThorough ? commonChecks(access, declaration, observed, { beside, isQuick, comparisons, ready }) : [],
+  ])
   const outcomes: [name: string, title: string, found: CheckOutcome | undefined][] = [
     ['api', 'The API is reachable', passed(`through ${observed.server}`)],
     ['masters-ready', 'Masters are ready', mastersReady],
     ['workers-ready', 'Workers are ready', workersReady],
-    ['split-brain', 'All masters run the same etcd cluster', await splitBrain(access, observed)],
+    ['split-brain', 'All masters run the same etcd cluster', split],
     [
       'etcd',
       'All etcd members are voters',
@@ -108,12 +112,8 @@ export async function checkHosts(
     ],
     ['masters', 'Masters are fully configured', check.conversion(observed, cluster)],
     ['balancer', 'The load balancer routes to the API', balancer],
-    ['redirect', 'Master addresses fail over to other apiservers', await redirects(access, observed)],
-    [
-      'pod-network-endpoint',
-      'The pod network survives the loss of a master',
-      advises ? await podNetworkEndpoint(access, observed, cluster) : undefined,
-    ],
+    ['redirect', 'Master addresses fail over to other apiservers', redirect],
+    ['pod-network-endpoint', 'The pod network survives the loss of a master', podNetwork],
     ['stopped', 'All components are running', check.stoppedComponents(observed)],
     ['unfinished', 'No change is left unfinished', check.unfinished(observed)],
     ['rotation', 'No key rotation is unfinished', check.rotation(observed)],
@@ -134,10 +134,6 @@ export async function checkHosts(
   ]
   const results = outcomes.flatMap(([name, title, found]) => (found ? { name, title, ...found } : []))
   if (!isThorough) return results
-  const further = await Promise.all([
-    settingsChecks(access, declaration, observed, isQuick),
-    commonChecks(access, declaration, observed, { beside, isQuick, comparisons, ready }),
-  ])
   return [...results, ...otherEtcd(observed), ...withoutDestination(observed, cluster), ...further.flat()]
 }
 
@@ -163,10 +159,9 @@ async function settingsChecks(
 }
 
 /** The apiserver pod's status is unreliable, because kubelet's probes go through the load balancer. */
-async function apiserverError({ apiserverOn, timeoutMs }: Access, host: SshHost): Promise<string[]> {
+async function apiserverError({ requireReady }: Access, host: SshHost): Promise<string[]> {
   try {
-    const api = kubeApi(await apiserverOn(host))
-    await api.rawGet(readinessPath, { timeoutMs }).finally(() => api.close())
+    await requireReady(host)
     return []
   } catch (error) {
     return [`${host.name}: its apiserver is not ready: ${failedChecksIn(messageOf(error))}`]
@@ -200,7 +195,9 @@ async function commonChecks(
   { beside, isQuick, comparisons, ready }: CommonOptions,
 ): Promise<CheckResult[]> {
   const { api, readApi } = access
-  const objects = once((path: string) => readApi(async (one) => (await one.list(fromCache(path))).items))
+  const queued = softLimit(otherRequests.atOnce, otherRequests.maxDelayMs)
+  const currentObjects = <T>(path: string): Promise<T[]> =>
+    queued(() => readApi(async (one) => (await one.list<T>(fromCache(path))).items))
   // A webhook may be the reason why a declared host has no Node.
   const hosts = [
     ...nodes,
@@ -218,23 +215,21 @@ async function commonChecks(
   const host = async ({ id, address }: Machine) => access.hostOf(id, address)
   const joined = machines.filter(({ id }) => nodes.some(({ name }) => name === id))
   const inTurn = softLimit(kubeletsAtOnce, kubeletTimeoutMs)
-  // Choosing an apiserver probes every master, so it is done once for all nodes.
-  const chosen = once(() => api())
   const kubeletHealth = once((node: string) =>
-    inTurn(async () => askKubelet(await chosen(), node, { timeoutMs: kubeletTimeoutMs })),
+    inTurn(async () => askKubelet(await api(), node, { timeoutMs: kubeletTimeoutMs })),
   )
   const context: ApiContext = {
     isQuick,
     host,
     survey: once(() => surveyMachines(joined, host, { isQuick, otherFiles: [balancerIdentity] })),
     readyApiservers: async () => ready,
-    currentObjects: <T>(path: string) => readApi(async (one) => (await one.list<T>(fromCache(path))).items),
+    currentObjects,
     async etcdMembers() {
       const { clients } = await access.etcd()
       return { view: etcd, clientOf: (master) => clients.of(master, 'main') }
     },
     declaration: { cluster: withWorkingAddons({ ...cluster, spec }), groups },
-    objects: objects as ApiContext['objects'],
+    objects: once(currentObjects) as ApiContext['objects'],
     nodes: () => context.objects('/api/v1/nodes'),
     inventory: async () => ({ groups: [], machines, volumes: [] }),
     async heartbeat(machine) {
@@ -247,7 +242,7 @@ async function commonChecks(
     },
     kubeletHealth,
     kubeletStats: kubeletStatsWith(api),
-    dryRun: dryRunWith(api),
+    dryRun: (...request) => queued(() => dryRunWith(api)(...request)),
   }
   const run = (checks: readonly ApiCheck[]) => Promise.all(checks.map((check) => runCheck(check, context)))
   const hasAddons = [...facts.values()].some(({ settings }) => settings?.hasAddons)

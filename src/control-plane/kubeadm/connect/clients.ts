@@ -35,6 +35,13 @@ export interface Clients {
   readApi<T>(read: (api: KubeApi) => Promise<T>): Promise<T>
   /** That master, and how to reach its apiserver. */
   readyMaster(): Promise<{ host: SshHost; manifests: Manifests; connection: KubeConnection }>
+  /** @throws Error unless this master's apiserver is ready */
+  requireReady(host: SshHost): Promise<unknown>
+  /**
+   * The same clients for one round of checks, which makes dozens of requests. They probe a ready master only once, and
+   * keep to one master until another has answered a read sooner.
+   */
+  round(): Clients
   /** A master's own apiserver. */
   apiserverOn(host: SshHost): Promise<KubeConnection>
   /** The members, according to the first one that responds. @throws HoldfastError `no-master` */
@@ -124,11 +131,21 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
       ...limits,
     }
   })
-  const apiOn = oncePerHost(async (host) => kubeApi(await apiserverOn(host)))
+  const apis = new Map<string, KubeApi>()
+  async function apiOn(host: SshHost): Promise<KubeApi> {
+    const connection = await apiserverOn(host)
+    const api = apis.get(host.name) ?? kubeApi(connection)
+    apis.set(host.name, api)
+    return api
+  }
 
-  async function first<T>(ask: (host: SshHost) => Promise<T>): Promise<T> {
+  /** @param preferred gets a head start */
+  async function first<T>(ask: (host: SshHost) => Promise<T>, preferred?: SshHost): Promise<T> {
+    const leading = preferred && ask(preferred)
+    const early = leading && (await withinHeadStart(leading, headStartMs))
+    if (early) return early.answer
     try {
-      return await Promise.any(masters.map(ask))
+      return await Promise.any(masters.map((host) => (host === preferred && leading) || ask(host)))
     } catch (error) {
       const { errors } = error as AggregateError
       if (errors.length === 1 && errors[0] instanceof HoldfastError && errors[0].code.startsWith('host-'))
@@ -152,7 +169,48 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
     await (await apiOn(host)).rawGet(readinessPath, { timeoutMs })
     return host
   })
-  const readyHost = (): Promise<SshHost> => first(onceReady)
+
+  /** An open connection would not show that the apiserver refuses new ones. A master's first connection is kept. */
+  async function probeAnew(host: SshHost): Promise<SshHost> {
+    const api = kubeApi(await apiserverOn(host))
+    if (!apis.has(host.name)) apis.set(host.name, api)
+    await api.rawGet(readinessPath, { timeoutMs }).finally(() => api === apis.get(host.name) || api.close())
+    return host
+  }
+
+  const through = (
+    readyHost: () => Promise<SshHost>,
+    onAnswer?: (host: SshHost) => void,
+  ): Pick<Clients, 'api' | 'readApi' | 'readyMaster'> => ({
+    api: async () => apiOn(await readyHost()),
+    async readApi(read) {
+      const chosen = await readyHost()
+      const readOn = async (host: SshHost) => ({ host, answer: await read(await apiOn(host)) })
+      const others = masters.filter((host) => host !== chosen)
+      const askOthers = () => others.map((host) => onceReady(host).then(readOn))
+      const { host, answer } = await hedge(readOn(chosen), askOthers, headStartMs)
+      if (host !== chosen) onAnswer?.(host)
+      return answer
+    },
+    async readyMaster() {
+      const host = await readyHost()
+      return { host, manifests: (await filesOn(host)).manifests, connection: await apiserverOn(host) }
+    },
+  })
+
+  function round(): Clients {
+    const requireReady = oncePerHost(probeAnew)
+    let chosen: SshHost | undefined
+    const choose = (host: SshHost): void => {
+      chosen = host
+    }
+    async function readyHost(): Promise<SshHost> {
+      const ready = chosen ?? (await first(requireReady))
+      chosen ??= ready
+      return chosen
+    }
+    return { ...clients, ...through(readyHost, choose), requireReady }
+  }
 
   let etcdProxy: Promise<string> | undefined
   const etcdOn = oncePerHost(async (host) => {
@@ -179,6 +237,8 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
     }
   })
 
+  /** Each master's identity needs its own connections to the members, so one master is preferred while it answers. */
+  let etcdHost = masters[0]
   const listMembers = (linearizable: boolean) =>
     first(async (host) => {
       const { addresses, ...access } = await etcdOn(host)
@@ -188,27 +248,22 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
       const { members } = await Promise.any(asked).catch(({ errors }: AggregateError) =>
         Promise.reject(errors[0]),
       )
-      return { ...access, members }
-    })
+      return { host, ...access, members }
+    }, etcdHost)
 
-  return {
-    api: async () => apiOn(await readyHost()),
-    async readApi(read) {
-      const chosen = await readyHost()
-      const others = masters.filter((host) => host !== chosen)
-      const askOthers = () => others.map((host) => onceReady(host).then(apiOn).then(read))
-      return hedge(apiOn(chosen).then(read), askOthers, headStartMs)
-    },
-    async readyMaster() {
-      const host = await readyHost()
-      return { host, manifests: (await filesOn(host)).manifests, connection: await apiserverOn(host) }
-    },
+  const clients: Clients = {
+    ...through(() => first(onceReady)),
+    requireReady: onceReady,
+    round,
     apiserverOn,
     async etcd() {
+      // Every master's files show which member is its own.
+      for (const host of masters) etcdOn(host).catch(() => {})
       // Without quorum, only a member's local list is available.
       const [agreed, any] = [listMembers(true), listMembers(false)]
       any.catch(() => {})
-      const { quotaBytes: quota, ...found } = await agreed.catch(() => any)
+      const { host, quotaBytes: quota, ...found } = await agreed.catch(() => any)
+      etcdHost = host
       // A restore gives a member its name before it has started.
       const started = found.members.filter(({ clientUrls }) => clientUrls.length > 0)
       const known = started.map(({ name, clientUrls }) => {
@@ -227,6 +282,7 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
       }
     },
   }
+  return clients
 }
 
 /** Prefers the member's own host, so that losing a host drops only the connections to its member. */
@@ -249,6 +305,12 @@ async function relayTo(
   return chosen
 }
 
+/** Undefined if the request fails or takes longer. */
+function withinHeadStart<T>(request: Promise<T>, headStartMs: number): Promise<{ answer: T } | undefined> {
+  const answered = request.then((answer) => ({ answer }))
+  return Promise.race([answered, sleep(headStartMs, undefined, { ref: false })]).catch(() => undefined)
+}
+
 /**
  * A hedged request: if `first` fails or outlasts its head start, the others are sent too. The first response wins.
  * @throws the error from `first`, if all fail
@@ -258,8 +320,7 @@ export async function hedge<T>(
   others: () => Promise<T>[],
   headStartMs: number,
 ): Promise<T> {
-  const answered = first.then((answer) => ({ answer }))
-  const early = await Promise.race([answered, sleep(headStartMs, undefined, { ref: false })]).catch(() => {})
+  const early = await withinHeadStart(first, headStartMs)
   if (early) return early.answer
   return Promise.any([first, ...others()]).catch(({ errors }: AggregateError) => Promise.reject(errors[0]))
 }

@@ -13,6 +13,7 @@ export interface Access extends Clients {
   hostOf(name: string, address: string): SshHost
   /** The declared masters and spares. Any of them may be a master now. */
   masters: readonly SshHost[]
+  round(): Access
   /** How long an apiserver or etcd member may take to respond. */
   timeoutMs: number
   /**
@@ -42,9 +43,9 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
   const masters = poolAmong(hosts).map(({ name, address }) => hostOf(name, address))
   const pool = hasSpares(hosts) ? masters.map(({ name }) => name) : []
   const workers = hosts.flatMap(({ name, role }) => (role === 'node' ? name : []))
-  const clients = openClients({ cluster, masters, timeoutMs })
-  return {
+  const accessWith = (clients: Clients): Access => ({
     ...clients,
+    round: () => accessWith(clients.round()),
     hostOf,
     masters,
     timeoutMs,
@@ -62,5 +63,6 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
         skippable,
       })
     },
-  }
+  })
+  return accessWith(openClients({ cluster, masters, timeoutMs }))
 }

@@ -1,5 +1,6 @@
 import { provisioner } from '../../../agent/addons/storage/volumes.ts'
 import { installedLabel } from '../../../base/constants.ts'
+import { apiServicesPath } from '../../../kube/api/admission.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
 
 /* What Holdfast keeps in the API of a cluster on existing hosts. Changes nothing. */
@@ -31,7 +32,7 @@ const named = [
 const labelled = [
   ...['serviceaccounts', 'services'].map((one) => `/api/v1/${system}/${one}`),
   ...['daemonsets', 'deployments'].map((one) => `/apis/apps/v1/${system}/${one}`),
-  '/apis/apiregistration.k8s.io/v1/apiservices',
+  apiServicesPath,
   storageClasses,
 ]
 
