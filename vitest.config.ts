@@ -15,7 +15,7 @@ const integration = [
   'test/state/backups/{age,bucket,history}.test.ts',
   'test/{executable,agent/dependencies,base/aws/retries,kube/api/api,kube/smoke-test/smoke-test}.test.ts',
   'test/control-plane/checks/admission.test.ts',
-  'test/control-plane/kubeadm/{drills,forget-master,healing/stories,links,read-host,renewal/renewal,revisions/lock,revisions/sync,rotation/tasks}.test.ts',
+  'test/control-plane/kubeadm/{counts,drills,forget-master,healing/stories,links,read-host,renewal/renewal,revisions/lock,revisions/sync,rotation/tasks}.test.ts',
   'test/clouds/aws/{account,architecture,cdk,changing,cloud,controllers,lost-disks,permissions,settings,stack,template-checks,tunnel,zones}.test.ts',
   'test/clouds/local/{api,backups,client,cloud,daemon}*.test.ts',
   'test/clouds/new-cloud.test.ts',

@@ -27,6 +27,23 @@ test('probes run side by side, and their outputs do not mix', async () => {
   })
 })
 
+test('a probe that is cut short has no answer, whatever it has printed', async () => {
+  const limits = { probeSeconds: 5, totalMs: 20_000, maxBytes: 30_000 }
+  const probes = {
+    late: "printf 'a\\n0'; sleep 60",
+    endless: 'yes 0',
+    fits: 'head -c 29000 /dev/zero',
+    broken: 'if',
+  }
+
+  const answers = await runProbes(localHost(), probes, limits)
+
+  expect([...answers].map(([name, { ok }]) => [name, ok])).toEqual([
+    ['fits', true],
+    ['broken', false],
+  ])
+})
+
 test("a unit's command is put together as systemd does it", () => {
   const unit = `# /usr/lib/systemd/system/kubelet.service
 [Service]
