@@ -42,7 +42,10 @@ async function serverIfDown(): Promise<URL | undefined> {
   return (await succeeds(api.rawGet(readinessPath).finally(api.close))) ? undefined : new URL(api.server)
 }
 
-/** The load balancer does not run as root. The rule expires by itself, in case the agent is killed. */
+/**
+ * The rule runs before the redirect to the load balancer, which is exempt because it is not root. It expires by itself,
+ * in case the agent is killed.
+ */
 async function refuse({ hostname, port }: URL): Promise<void> {
   const [{ address }, number] = [await lookup(hostname, 4), port || '443']
   const input = `${table}
@@ -50,7 +53,7 @@ delete ${table}
 ${table} {
   set ports { type inet_service; flags timeout; elements = { ${number} timeout ${refuseSeconds}s }; }
   chain output {
-    type filter hook output priority -1;
+    type filter hook output priority -300;
     meta skuid 0 ip daddr ${address} tcp dport @ports reject with tcp reset
   }
 }
