@@ -8,7 +8,7 @@ import { readIfThere as readInThreadPool, writeDurably as writeAside } from '../
  * a data disk still use it, because that disk may hang.
  */
 export async function readIfThere(path: string): Promise<string | undefined> {
-  if (!/^\/(etc\/|run\/|proc\/self\/|var\/lib\/holdfast\/[^/]+$)/.test(path)) return readInThreadPool(path)
+  if (!/^\/(etc|run|proc\/self)\//.test(path)) return readInThreadPool(path)
   try {
     return readFileSync(path, 'utf8')
   } catch (error) {

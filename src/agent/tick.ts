@@ -32,17 +32,25 @@ export function every(pauseMs: number, check: () => unknown): void {
 }
 
 const waiters = new Set<() => void>()
+let wakes = 0
 
-/** Like `tick`, but `wakeLoops` ends it early. For loops that only look at this machine, and should react at once. */
-export async function tickOrWake(pauseMs = 2 * tickMs): Promise<void> {
-  const { promise, resolve } = Promise.withResolvers<void>()
-  waiters.add(resolve)
-  void tick(pauseMs).then(resolve)
-  await promise
-  waiters.delete(resolve)
+/**
+ * The pause of one loop that only looks at this machine, and should react at once. `wakeLoops` ends it early, and
+ * skips the next one if the loop was busy.
+ */
+export function wakeablePause(pauseMs = 2 * tickMs): () => Promise<void> {
+  let seen = wakes
+  return async () => {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    waiters.add(resolve)
+    if (seen === wakes) await Promise.race([promise, tick(pauseMs)])
+    waiters.delete(resolve)
+    seen = wakes
+  }
 }
 
 export function wakeLoops(): void {
+  wakes += 1
   for (const wake of waiters) wake()
 }
 

@@ -44,17 +44,29 @@ export async function pullImage(socket: string, image: string): Promise<void> {
   await callImages(socket, 'PullImage', image, 15 * 60_000)
 }
 
-/** Removes a static pod's sandboxes with their containers. kubelet creates new ones while the manifest is there. */
-export async function removeStaticPod(socket: string, pod: string): Promise<void> {
-  const ask = (method: string, request: Buffer): Promise<Message> =>
+const exitedState = 2
+
+/**
+ * Removes the containers with this name from a static pod in kube-system, if all of them have exited. It then stops
+ * their sandbox, which makes kubelet look at the pod at once.
+ * @returns whether it removed any
+ */
+export async function removeExited(socket: string, name: string): Promise<boolean> {
+  const ask = (method: string, request: Buffer = Buffer.alloc(0)): Promise<Message> =>
     call(socket, `RuntimeService/${method}`, request, 20_000)
-  for (const sandbox of (await ask('ListPodSandbox', Buffer.alloc(0))).messages(1)) {
-    const [name = '', uid = '', namespace] = [1, 2, 3].map((at) =>
-      sandbox.messages(2)[0]?.bytes(at).toString(),
-    )
-    // kubelet appends the node's name. Only static pods have a UID without dashes.
-    if (namespace !== 'kube-system' || !name.startsWith(`${pod}-`) || !/^[0-9a-f]+$/.test(uid)) continue
-    const id = textField(sandbox.bytes(1).toString())
-    for (const method of ['StopPodSandbox', 'RemovePodSandbox']) await ask(method, id)
-  }
+  const text = (message: Message | undefined, field: number): string => String(message?.bytes(field) ?? '')
+  const staticPods = (await ask('ListPodSandbox')).messages(1).flatMap((sandbox) => {
+    const [metadata] = sandbox.messages(2)
+    // Only static pods have a UID without dashes.
+    return text(metadata, 3) === 'kube-system' && /^[0-9a-f]+$/.test(text(metadata, 2))
+      ? text(sandbox, 1)
+      : []
+  })
+  const containers = (await ask('ListContainers'))
+    .messages(1)
+    .filter((one) => text(one.messages(3)[0], 1) === name && staticPods.includes(text(one, 2)))
+  if (containers.some((one) => one.number(6) !== exitedState)) return false
+  for (const one of containers) await ask('RemoveContainer', textField(text(one, 1)))
+  for (const id of new Set(containers.map((one) => text(one, 2)))) await ask('StopPodSandbox', textField(id))
+  return containers.length > 0
 }

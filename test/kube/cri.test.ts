@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
-import { imageStatus, pullImage, removeStaticPod } from '../../src/kube/cri.ts'
-import { bytesField } from '../../src/kube/etcd/protobuf.ts'
+import { imageStatus, pullImage, removeExited } from '../../src/kube/cri.ts'
+import { bytesField, numberField } from '../../src/kube/etcd/protobuf.ts'
 
 /** The soak uses real runtimes. These are responses that they do not give. */
 async function runtime(respond: (path: string, stream) => void): Promise<string> {
@@ -46,27 +46,41 @@ test('a missing socket is named', async () => {
   await expect(imageStatus('/nonexistent/cri.sock', 'etcd:1')).rejects.toThrow('/nonexistent/cri.sock')
 })
 
-test("removing a static pod leaves users' pods of the same name alone", async () => {
-  const texts = (...all: string[]) => all.map((text, at) => bytesField(at + 1, Buffer.from(text)))
-  const sandbox = (id: string, ...metadata: string[]) =>
-    bytesField(1, Buffer.concat([...texts(id), bytesField(2, Buffer.concat(texts(...metadata)))]))
-  const listed = Buffer.concat([
-    sandbox('static', 'kube-apiserver-a', '4c48', 'kube-system'),
-    sandbox('tenant', 'kube-apiserver-a', '4c48', 'tenant'),
-    sandbox('deployed', 'kube-apiserver-a', '4c48-8cf5', 'kube-system'),
-    sandbox('etcd', 'etcd-a', '913d', 'kube-system'),
-  ])
+const texts = (...all: string[]) => all.map((text, at) => bytesField(at + 1, Buffer.from(text)))
+const item = (...fields: Buffer[]) => bytesField(1, Buffer.concat(fields))
+const sandbox = (id: string, uid: string, namespace: string) =>
+  item(...texts(id), bytesField(2, Buffer.concat(texts(id, uid, namespace))))
+const container = (id: string, pod: string, name: string, state: number) =>
+  item(...texts(id, pod), bytesField(3, Buffer.concat(texts(name))), numberField(6, state))
+const [created, running, exited] = [0, 1, 2]
+
+test.each([
+  ['has exited', exited, ['RemoveContainer old', 'RemoveContainer new', 'StopPodSandbox static']],
+  ['is being started', created, []],
+  ['runs', running, []],
+])('exited containers of a static pod whose last one %s', async (_, state, expected) => {
+  const lists = {
+    ListPodSandbox: [
+      sandbox('static', '4c48', 'kube-system'),
+      sandbox('kube-apiserver-proxy', '913d', 'kube-system'),
+      sandbox('tenant', '4c49', 'tenant'),
+      sandbox('deployed', '4c48-8cf5', 'kube-system'),
+    ],
+    ListContainers: [
+      container('old', 'static', 'kube-apiserver', exited),
+      container('new', 'static', 'kube-apiserver', state),
+      container('proxy', 'kube-apiserver-proxy', 'haproxy', exited),
+      ...['tenant', 'deployed'].map((pod) => container(pod, pod, 'kube-apiserver', exited)),
+    ],
+  }
   const calls: string[] = []
   const socket = await runtime(async (path, stream) => {
-    if (path.endsWith('/ListPodSandbox')) {
-      stream.respond({ ':status': 200, 'grpc-status': 0 })
-      return stream.end(Buffer.concat([Buffer.alloc(5), listed]))
-    }
-    calls.push(`${path.split('/').at(-1)} ${(await buffer(stream)).subarray(7)}`)
-    end(stream, 0)
+    const method = path.split('/').at(-1) ?? ''
+    if (!lists[method]) calls.push(`${method} ${(await buffer(stream)).subarray(7)}`)
+    stream.respond({ ':status': 200, 'grpc-status': 0 })
+    stream.end(Buffer.concat([Buffer.alloc(5), ...(lists[method] ?? [])]))
   })
 
-  await removeStaticPod(socket, 'kube-apiserver')
-
-  expect(calls).toEqual(['StopPodSandbox static', 'RemovePodSandbox static'])
+  expect(await removeExited(socket, 'kube-apiserver')).toBe(expected.length > 0)
+  expect(calls).toEqual(expected)
 })

@@ -46,11 +46,10 @@ export const limitedActions = {
   'end-backoff': {
     does: "remove the apiserver's exited containers",
     only: 'hosts',
-    trigger:
-      'It exited while its etcd member was down, and kubelet still backs off when the member serves again',
-    undo: 'kubelet starts it again. Its logs remain',
+    trigger: 'It has exited, and its etcd member serves again after an outage in the last minute',
+    undo: 'kubelet starts it again. With containerd and CRI-O, its logs remain in `/var/log/pods`',
     backoffMs: 10_000,
-    stableMs: minuteMs,
+    stableMs: 20_000,
   },
   'restart-member': {
     does: 'restart the etcd member',

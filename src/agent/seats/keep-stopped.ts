@@ -10,7 +10,7 @@ import { writeIfChanged } from '../files.ts'
 import { repeat } from '../scheduler.ts'
 import { endStaticPod, hasManifest } from '../static-pod.ts'
 import { readMarks, restartSuffix } from '../stopped.ts'
-import { tickOrWake, wakeLoops } from '../tick.ts'
+import { wakeablePause, wakeLoops } from '../tick.ts'
 import { stopEtcd } from './etcd/process.ts'
 
 /**
@@ -22,29 +22,24 @@ export async function keepStopped(context: AgentContext): Promise<never> {
   const ended = new Set<ComponentName>()
   // If a directory cannot be watched, the loops see its changes at their next tick.
   for (const folder of [stoppedFolder, folders.manifests]) tryCall(() => wakeOnChange(folder))
-  return repeat(
-    context,
-    'stopping',
-    () => tickOrWake(),
-    async () => {
-      const marks = readMarks()
-      const named = [...marks].filter(([, mark]) => mark === 'stop').map(([name]) => name)
-      context.reportWaiting(stoppedPart, named.length > 0 ? named.join(', ') : undefined)
-      // Only containerd can stop containers. While it is stopped, the CLI does not request that.
-      const off = marks.has('containerd') ? [] : stoppedBy(marks).filter((name) => !unitNames.includes(name))
-      for (const name of ended) if (!off.includes(name)) ended.delete(name)
-      for (const pod of off) {
-        // Another part of the agent may have been about to write the manifest.
-        if (ended.has(pod) && !hasManifest(pod)) continue
-        // Without kubelet, nothing else stops it.
-        await endPod(pod, { kill: marks.has('kubelet') })
-        ended.add(pod)
-      }
-      for (const [name, mark] of marks) {
-        if (mark === 'restart') await rm(join(stoppedFolder, `${name}${restartSuffix}`), { force: true })
-      }
-    },
-  )
+  return repeat(context, 'stopping', wakeablePause(), async () => {
+    const marks = readMarks()
+    const named = [...marks].filter(([, mark]) => mark === 'stop').map(([name]) => name)
+    context.reportWaiting(stoppedPart, named.length > 0 ? named.join(', ') : undefined)
+    // Only containerd can stop containers. While it is stopped, the CLI does not request that.
+    const off = marks.has('containerd') ? [] : stoppedBy(marks).filter((name) => !unitNames.includes(name))
+    for (const name of ended) if (!off.includes(name)) ended.delete(name)
+    for (const pod of off) {
+      // Another part of the agent may have been about to write the manifest.
+      if (ended.has(pod) && !hasManifest(pod)) continue
+      // Without kubelet, nothing else stops it.
+      await endPod(pod, { kill: marks.has('kubelet') })
+      ended.add(pod)
+    }
+    for (const [name, mark] of marks) {
+      if (mark === 'restart') await rm(join(stoppedFolder, `${name}${restartSuffix}`), { force: true })
+    }
+  })
 }
 
 function wakeOnChange(folder: string): void {

@@ -26,7 +26,7 @@ import { declaredNode, keepRegistered } from '../node/registration.ts'
 import { repeat } from '../scheduler.ts'
 import { watchManifestCopies } from '../static-pod.ts'
 import { isMissing, isStopped } from '../stopped.ts'
-import { tick, tickOrWake } from '../tick.ts'
+import { tick, wakeablePause } from '../tick.ts'
 import { writeAuthorities } from './certificates/authorities.ts'
 import { hasLostKubeletCertificate, restartKubeletIfUncertified } from './certificates/renew-kubelet.ts'
 import { agentLock, waitForTurn } from './duties/agent-lock.ts'
@@ -230,15 +230,17 @@ async function keepCertificates(context: AgentContext, etcdPki: EtcdPki): Promis
  * operator stopped starts when it is allowed to.
  */
 async function keepApiserver(main: EtcdMemberLoop, start: () => Promise<void>): Promise<never> {
+  const pause = wakeablePause()
   for (;;) {
-    await tickOrWake()
+    await pause()
     if (!main.votes || isMissing('kube-apiserver')) await start()
   }
 }
 
 /** Controllers that an operator stopped, alone or with their apiserver, start after the apiserver. */
 async function keepControllers(context: AgentContext): Promise<never> {
-  const pause = (hasSucceeded: boolean) => (hasSucceeded ? tickOrWake() : sleep(retryMs))
+  const rest = wakeablePause()
+  const pause = (hasSucceeded: boolean) => (hasSucceeded ? rest() : sleep(retryMs))
   await tick()
   return repeat(context, 'controllers', pause, async () => {
     if (!controllers.some(isMissing)) return

@@ -2,7 +2,7 @@ import { readFile, stat } from 'node:fs/promises'
 import { Agent } from 'node:http'
 import type { Backups, InstanceProvider } from '../../agent/instance-provider.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { partsOf } from '../../base/exec/local.ts'
+import { partsOf, sha256OfFile } from '../../base/exec/local.ts'
 import { isTooNew } from '../../base/format.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import type { Machine, Volume } from '../../core/inventory.ts'
@@ -14,6 +14,7 @@ import {
   type Stored,
   StoreUnavailableError,
 } from '../../state/store/store.ts'
+import type { SnapshotReceipt } from './api/wire.ts'
 import { CloudUnavailableError, call } from './api/wire.ts'
 import { identityFormat } from './records/formats.ts'
 
@@ -73,18 +74,23 @@ type Ask = <T>(
   limit?: { answerTimeoutMs: number },
 ) => Promise<T>
 
-const remoteBackups = (ask: Ask): Backups => ({
-  list: () => ask<Backup[]>('GET', '/backups'),
-  async send(path, manual) {
-    const answerTimeoutMs = 2 * timeLimitMs((await stat(path)).size)
-    await ask('PUT', `/backups/snapshot?manual=${manual}`, partsOf(path), { answerTimeoutMs })
-  },
-  async add(backup) {
-    // The daemon copies it to the backup destination.
-    const answerTimeoutMs = 2 * timeLimitMs(backup.sizeBytes)
-    return ask<Backup>('POST', '/backups', backup, { answerTimeoutMs })
-  },
-})
+function remoteBackups(ask: Ask): Backups {
+  let receipt: SnapshotReceipt | undefined
+  return {
+    list: () => ask<Backup[]>('GET', '/backups'),
+    async send(path, manual) {
+      const answerTimeoutMs = 2 * timeLimitMs((await stat(path)).size)
+      receipt = await ask('PUT', `/backups/snapshot?manual=${manual}`, partsOf(path), { answerTimeoutMs })
+    },
+    async add(backup, file) {
+      // After a downgrade, the daemon needs the checksum of the whole file.
+      const sha256 = receipt?.knowsEtcdChecksum ? backup.sha256 : await sha256OfFile(file)
+      // The daemon copies it to the backup destination.
+      const answerTimeoutMs = 2 * timeLimitMs(backup.sizeBytes)
+      return ask<Backup>('POST', '/backups', { ...backup, sha256 }, { answerTimeoutMs })
+    },
+  }
+}
 
 /** The state store behind the socket. After a truncated response or a timeout, the outcome of a write is unknown. */
 function remoteStore(location: string, ask: Ask): StateStore {

@@ -7,7 +7,7 @@ import { podName } from '../../../kube/etcd/static-pod.ts'
 import { StoreConflictError, StoreUnavailableError } from '../../../state/store/store.ts'
 import { recordMemberStep } from '../../events/record.ts'
 import { isStopped } from '../../stopped.ts'
-import { tickOrWake, wakeLoops } from '../../tick.ts'
+import { wakeablePause, wakeLoops } from '../../tick.ts'
 import { lacksImage } from '../node/images.ts'
 import { actOn } from './act.ts'
 import { type ObservedMember, observeEtcd } from './observe.ts'
@@ -36,6 +36,7 @@ export interface EtcdMemberLoop {
 export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoop {
   const part = `etcd ${at.etcd}`
   const observer = observeEtcd(at)
+  const pause = wakeablePause()
   let votes = false
   let written = false
   let isWoken = false
@@ -117,7 +118,7 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
   /** Someone may stop the member at any time, and it should be back soon afterwards. */
   async function rest(): Promise<void> {
     const end = performance.now() + idlePauseMs
-    while (!isWoken && performance.now() < end && (await runningAs(at.etcd)) === 'pod') await tickOrWake()
+    while (!isWoken && performance.now() < end && (await runningAs(at.etcd)) === 'pod') await pause()
   }
   void loop()
   return {

@@ -4,7 +4,7 @@ import { ETCD_NAMES, type EtcdName } from '../../../spec/types.ts'
 import type { PutCondition, StateStore } from '../../../state/store/store.ts'
 import type { backupCalls, SnapshotPart } from '../daemon/backups.ts'
 import { type ApiHandler, type ApiRequest, notFound } from './server.ts'
-import { isBytes } from './wire.ts'
+import { isBytes, type SnapshotReceipt } from './wire.ts'
 
 /** The calls available to a machine. The daemon binds them to the machine that owns the socket. */
 interface MachineCalls {
@@ -49,7 +49,8 @@ export function machineApi(calls: MachineCalls): ApiHandler {
         return undefined
       case 'PUT /backups/snapshot':
         if (!isBytes(body)) throw bad('the snapshot is missing')
-        return await calls.backups.encrypt(body, query.get('manual') !== 'false')
+        await calls.backups.encrypt(body, query.get('manual') !== 'false')
+        return { knowsEtcdChecksum: true } satisfies SnapshotReceipt
       case 'POST /backups/parts':
         return await calls.backups.receive(snapshotPart(body))
       default:

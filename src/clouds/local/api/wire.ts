@@ -17,6 +17,11 @@ export interface Call {
   agent?: Agent
 }
 
+/** The daemon's response to an uploaded snapshot. Earlier releases send none. */
+export interface SnapshotReceipt {
+  knowsEtcdChecksum: true
+}
+
 export const bytesType = 'application/octet-stream'
 
 export const isBytes = (body: unknown): body is AsyncIterable<Buffer> => Symbol.asyncIterator in Object(body)

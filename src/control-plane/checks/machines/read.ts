@@ -94,6 +94,8 @@ export async function readMachine(
   const known = filesInUse(setup).map(({ path }) => path)
   const answers = await runRequests(host, { ...(first.get('openssl')?.ok && requests), files: print(known) })
   const files = await withNamedFiles(host, setup, known, filesOf(answers))
+  // Every node has some, so this is a failure of the tools, and must not pass for missing files.
+  if (files.size === 0) throw new Error('none of its certificate files can be read with `find` and `sed`')
   const served = endpoints.map((endpoint) => servedBy(endpoint, answers))
   return {
     name,

@@ -79,6 +79,8 @@ export const balancerIdentity = `${balancerFolder}/etc/check.pem`
 export const redirect = { script: inKubernetes('holdfast-redirect.sh'), table: 'holdfast-api' } as const
 /** The nftables table that closes the port of an apiserver whose etcd is not a voter. */
 export const strayTable = 'inet holdfast-stray'
+/** Exists for a few seconds after a boot without quorum. */
+export const hurryTable = 'inet holdfast-hurry'
 /** In `statusFile` while that table exists. */
 export const strayReason = "its etcd is not one of this cluster's voters"
 export const gatewayFolder = `${stateFolder}/gateway`

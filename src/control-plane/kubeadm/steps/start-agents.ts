@@ -23,6 +23,7 @@ import { wrappedNodeFolder } from '../host/node-wrapper.ts'
 import {
   agentUnit,
   frozenNetwork,
+  hurryTable,
   installedFile,
   manifestPlaces,
   memberFile,
@@ -213,7 +214,7 @@ export async function removeAgent({ agents }: Pick<StepContext, 'agents'>, host:
       legacy.script,
     ],
   })
-  for (const table of [reservedPortsTable, strayTable])
+  for (const table of [reservedPortsTable, strayTable, hurryTable])
     await host.run(['nft', `delete table ${table}`]).catch(() => {})
   await host.run(['rmdir', '/opt/holdfast', '/etc/holdfast', stateFolder]).catch(() => {})
 }

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import type { Gate, Remedy } from '../../../../agent/actions/gate.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
-import { removeStaticPod } from '../../../../kube/cri.ts'
+import { removeExited } from '../../../../kube/cri.ts'
 import { isVoter } from './etcd.ts'
 import { runtimeSocket } from './images.ts'
 import { manifestPath, processOf } from './static-pods.ts'
@@ -13,12 +13,16 @@ import { manifestPath, processOf } from './static-pods.ts'
 
 /** An apiserver that started just before etcd returned may still give up. */
 const afterOutageMs = 60_000
+/** An apiserver outlasts a shorter outage. */
+const checkEveryMs = 10_000
+const reason = 'its etcd member serves again'
 
 interface Apiserver {
   /** Its manifest is in place, but it has no process. */
   isWaiting(): boolean
   hasEtcd(): Promise<boolean>
-  removeExited(): Promise<void>
+  /** False if kubelet is already starting it. */
+  removeExited(): Promise<boolean>
 }
 
 function ownApiserver(): Apiserver {
@@ -31,8 +35,9 @@ function ownApiserver(): Apiserver {
     },
     hasEtcd: isVoter,
     async removeExited() {
-      await removeStaticPod(await runtimeSocket(), 'kube-apiserver')
-      recordEvent('ApiserverRestarted', 'restarted the apiserver: its etcd member serves again')
+      const hasRemoved = await removeExited(await runtimeSocket(), 'kube-apiserver')
+      if (hasRemoved) recordEvent('ApiserverRestarted', `restarted the apiserver: ${reason}`)
+      return hasRemoved
     },
   }
 }
@@ -43,21 +48,19 @@ export function backoffKeeper(
   apiserver = ownApiserver(),
   now = (): number => performance.now(),
 ): () => Promise<void> {
-  let outageMs = Number.NEGATIVE_INFINITY
+  let [outageMs, checkedMs] = [Number.NEGATIVE_INFINITY, now()]
 
   async function findRemedy(): Promise<Remedy | undefined> {
-    if (!apiserver.isWaiting()) return undefined
-    if (!(await apiserver.hasEtcd())) {
-      outageMs = now()
-      return undefined
-    }
-    if (now() - outageMs > afterOutageMs) return undefined
+    const isWaiting = apiserver.isWaiting()
+    if (!isWaiting && now() - checkedMs < checkEveryMs) return undefined
+    const hasEtcd = await apiserver.hasEtcd()
+    checkedMs = now()
+    if (!hasEtcd) outageMs = checkedMs
+    if (!isWaiting || !hasEtcd || checkedMs - outageMs > afterOutageMs) return undefined
     return {
-      reason: 'its etcd member serves again',
-      prepare: async () => apiserver.isWaiting(),
-      act() {
-        outageMs = Number.NEGATIVE_INFINITY
-        return apiserver.removeExited()
+      reason,
+      async act() {
+        if (await apiserver.removeExited()) outageMs = Number.NEGATIVE_INFINITY
       },
     }
   }

@@ -2,11 +2,11 @@ import { lookup } from 'node:dns/promises'
 import { existsSync } from 'node:fs'
 import type { Gate } from '../../../../agent/actions/gate.ts'
 import { command } from '../../../../agent/command.ts'
-import { succeeds } from '../../../../base/errors.ts'
 import { until } from '../../../../base/until.ts'
-import { fromKubeconfig } from '../../../../kube/api/api.ts'
+import { fromKubeconfig, KubeApiError } from '../../../../kube/api/api.ts'
 import { readinessPath } from '../../../../kube/balancer/render.ts'
 import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
+import { hurryTable } from '../../host/paths.ts'
 import { manifestPath, processOf } from './static-pods.ts'
 
 /*
@@ -15,7 +15,7 @@ import { manifestPath, processOf } from './static-pods.ts'
  * servers closes the connection, which kubelet retries for ten seconds. Only a refusal ends the request at once.
  */
 
-const table = 'table inet holdfast-hurry'
+const table = `table ${hurryTable}`
 const refuseSeconds = 4
 /** By then, something else keeps etcd from starting. */
 const limitMs = 60_000
@@ -37,9 +37,17 @@ export function kubeletHurrier(gate: Gate): () => Promise<void> {
   }
 }
 
+/** kubelet does not wait if the API rejects it, or if it rejects the API's certificate. Pure. */
+const isOutage = (error: unknown): boolean =>
+  error instanceof KubeApiError &&
+  (error.status >= 500 || (error.status === 0 && !/certificate/i.test(error.message)))
+
 async function serverIfDown(): Promise<URL | undefined> {
-  const api = await fromKubeconfig(inKubernetes('kubelet.conf'), { timeoutMs: 1_000 })
-  return (await succeeds(api.rawGet(readinessPath).finally(api.close))) ? undefined : new URL(api.server)
+  // Longer than an apiserver takes to report that etcd is down.
+  const api = await fromKubeconfig(inKubernetes('kubelet.conf'), { timeoutMs: 3_000 })
+  const isDown = await api.rawGet(readinessPath).then(() => false, isOutage)
+  api.close()
+  return isDown && !runsEtcd() ? new URL(api.server) : undefined
 }
 
 /**
@@ -60,7 +68,13 @@ ${table} {
 `
   await command('nft', ['-f', '-'], { input })
   // Without this, an open connection ends with its next packet. Not every kernel can close it.
-  await command('ss', ['--kill', '--tcp', '--numeric', 'dst', `${address}:${number}`]).catch(() => {})
+  await closeKubeletConnections(`${address}:${number}`).catch(() => {})
   await until(runsEtcd, { timeoutMs: refuseSeconds * 1000, everyMs: 200 })
   await command('nft', [`delete ${table}`])
+}
+
+async function closeKubeletConnections(server: string): Promise<void> {
+  const sockets = await command('ss', ['-Htnp', 'dst', server])
+  for (const [, own = ''] of sockets.matchAll(/^\S+ +\d+ +\d+ +(\S+) .*\("kubelet",/gm))
+    await command('ss', ['--kill', '--tcp', '--numeric', 'src', own, 'dst', server])
 }
