@@ -86,6 +86,8 @@ const measurements: readonly Measurement[] = [
   fleetLoop,
 ]
 
+const busySuffix = '-busy'
+
 const usage = `Measures Holdfast and asserts the bounds: exit code 1 when one does not hold.
 
   npm run bench -- [--only NAME[,NAME…]] [--against COMMIT] [--busy] [--rounds N] [--idle SECONDS] [--folder DIR] [--out DIR] [--keep]
@@ -135,13 +137,15 @@ async function main(): Promise<number> {
   try {
     for (const measurement of measurements.filter(({ name }) => wanted.includes(name))) {
       bench.say(`== ${measurement.title}`)
-      const { name, title, runsOnce, runsSource } = measurement
+      const { runsOnce, runsSource } = measurement
+      // Kept beside the results from a quiet host.
+      const name = `${measurement.name}${flags.busy ? busySuffix : ''}`
       const about = {
         name,
-        title,
+        title: `${measurement.title}${flags.busy ? ', with one core kept busy' : ''}`,
         at: new Date().toISOString(),
         commit,
-        processor: `${thisProcessor()}${flags.busy ? ', with one core kept busy' : ''}`,
+        processor: thisProcessor(),
         rounds: runsOnce && (!rival || runsSource) ? 1 : rounds,
       }
       const section = await (rival ? measureAgainst(measurement, bench, rival) : measurement.run(bench)).then(
@@ -165,7 +169,7 @@ async function main(): Promise<number> {
 }
 
 function placeOf(name: string): number {
-  return measurements.findIndex((measurement) => measurement.name === name)
+  return measurements.flatMap((one) => [one.name, `${one.name}${busySuffix}`]).indexOf(name)
 }
 
 /** With `--only` the other sections stay as they were measured before, each with its own date. */
