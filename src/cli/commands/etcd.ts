@@ -89,7 +89,7 @@ function registerRestore(etcd: CliCommand, cli: Cli): void {
     etcd.subcommand(
       'restore <BACKUP>',
       'Roll the cluster back to an etcd backup. Without --yes, show what would be lost.',
-      '\nBacks up the current data first. The API is down for half a minute or more, depending on the size of the data.\n\nExamples:\n  holdfast etcd restore main-20261217t193005z --cluster try --yes',
+      '\nBacks up the current data first. The API is down for half a minute, or longer with more data.\n\nExamples:\n  holdfast etcd restore main-20261217t193005z --cluster try --yes',
     ),
   )
     .addOption(goneOption())
