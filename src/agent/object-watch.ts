@@ -25,6 +25,19 @@ const maxBackoffMs = 1_000
  */
 const watchSeconds = 25
 const gone = 410
+const reconnectGapMs = 400
+
+let lastTurnMs = Number.NEGATIVE_INFINITY
+
+/**
+ * Lengthens a pause so that this process's watches reconnect one at a time. Each costs a list and two TLS handshakes,
+ * just when the remaining apiservers take over all other clients too.
+ */
+function inTurnMs(pauseMs: number): number {
+  const nowMs = performance.now()
+  lastTurnMs = Math.max(nowMs + pauseMs, lastTurnMs + reconnectGapMs)
+  return lastTurnMs - nowMs
+}
 
 /**
  * Keeps the objects at `path` up to date. It lists them once and then follows their changes, through any apiserver. It
@@ -82,7 +95,7 @@ export function watchObjects<T extends KubeObject, Kept = T>(
       }
       // Also pause after a watch that ended immediately, as happens while an apiserver shuts down.
       const pauseMs = Math.min(firstPauseMs * Math.max(1, failures), maxBackoffMs)
-      if (failures > 0 || performance.now() - sinceMs < pauseMs) await sleep(pauseMs)
+      if (failures > 0 || performance.now() - sinceMs < pauseMs) await sleep(inTurnMs(pauseMs))
     }
     reportWaiting(undefined)
   }

@@ -53,11 +53,11 @@ export async function endStaticPod(
   await rm(manifestOf(pod), { force: true })
   const started = performance.now()
   let restarted = false
-  let running: string[] = []
+  let running: Task[] = []
   const hasEnded = async (isLast: boolean): Promise<boolean> => {
-    // Each listing starts a process. The pod may have other containers by the time these have exited.
-    running = await runningAmong(running)
-    if (running.length === 0) running = await runningAmong(await containersOf(pod))
+    // A listing starts two processes. The pod may have other containers by the time these have exited.
+    running = running.filter(({ pid }) => existsSync(`/proc/${pid}`))
+    if (running.length === 0 || kill || restarted) running = await tasksOf(pod)
     if (running.length === 0) return true
     if (isLast) {
       throw new HoldfastError(
@@ -76,24 +76,28 @@ export async function endStaticPod(
   await until(hasEnded, { timeoutMs, everyMs: pollIntervalMs })
 }
 
-async function killTasks(ids: readonly string[]): Promise<void> {
+interface Task {
+  id: string
+  pid: string
+}
+
+async function killTasks(tasks: readonly Task[]): Promise<void> {
   // Ignore failures: it may have exited in the meantime.
-  for (const id of ids) await ctr('tasks', 'kill', '--signal', 'SIGKILL', id).catch(() => {})
+  for (const { id } of tasks) await ctr('tasks', 'kill', '--signal', 'SIGKILL', id).catch(() => {})
 }
 
 /**
- * Containers of the pod according to containerd, including its sandbox. kubelet appends the node's name, which
+ * Running containers of the pod according to containerd, including its sandbox. kubelet appends the node's name, which
  * need not be the host's. Only static pods have a UID without dashes.
  */
-async function containersOf(pod: string): Promise<string[]> {
+async function tasksOf(pod: string): Promise<Task[]> {
   const label = `labels."io.kubernetes.pod.name"~="^${pod}-",labels."io.kubernetes.pod.uid"~="^[0-9a-f]+$"`
-  return linesOf(await ctr('containers', 'list', '--quiet', label))
-}
-
-async function runningAmong(containers: readonly string[]): Promise<string[]> {
+  const containers = linesOf(await ctr('containers', 'list', '--quiet', label))
   if (containers.length === 0) return []
-  const running = new Set(linesOf(await ctr('tasks', 'list', '--quiet')))
-  return containers.filter((id) => running.has(id))
+  return linesOf(await ctr('tasks', 'list')).flatMap((line) => {
+    const [id = '', pid = ''] = line.split(/ +/)
+    return containers.includes(id) ? { id, pid } : []
+  })
 }
 
 const linesOf = (text: string): string[] => text.split('\n').filter((line) => line !== '')

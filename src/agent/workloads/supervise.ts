@@ -163,7 +163,7 @@ export const workloadsNodeFlags = [
 
 /**
  * How systemd runs the workloads process. Its heap may grow to a quarter of the machine's memory. When memory runs out,
- * the kernel kills it after most pods, but before the agent and the control plane.
+ * the kernel kills it after most pods, but before the agent and the control plane. It also yields CPU time to them.
  */
 const workloadsUnit = (memoryBytes: number): string => `[Unit]
 Description=Holdfast workloads: policies, Services, claims and add-ons
@@ -175,6 +175,7 @@ ExecStart=/opt/holdfast/node ${workloadsNodeFlags.join(' ')} --max-old-space-siz
 Restart=always
 RestartSec=2
 OOMScoreAdjust=100
+Nice=5
 `
 
 interface ProcessControl {

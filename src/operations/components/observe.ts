@@ -88,7 +88,8 @@ export async function probeMachine(
   const source = await readFile(probeFile, 'utf8')
   const words = ['--no-warnings', `--input-type=${inputType}`, '-', JSON.stringify(request)]
   const host = await agents.agentHost(machine)
-  const { stdout } = await host.run(['/opt/holdfast/node', ...words], {
+  // The other apiservers may be carrying a restarted one's load.
+  const { stdout } = await host.run(['nice', '-n', '5', '/opt/holdfast/node', ...words], {
     input: source,
     timeoutMs: answerTimeoutMs + (options.until?.timeoutMs ?? 0),
   })

@@ -1,7 +1,8 @@
 import { mkdir, readFile, rm } from 'node:fs/promises'
+import { setPriority } from 'node:os'
 import { join } from 'node:path'
 import { ports } from '../../../base/constants.ts'
-import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, messageOf, tryCall } from '../../../base/errors.ts'
 import { isRunning, killProcess, type ProcessIdentity, spawnDetached } from '../../../base/exec/process.ts'
 import { writeDurably } from '../../../base/system/files.ts'
 import type { Home } from '../../../base/system/home.ts'
@@ -98,6 +99,8 @@ export async function ensureBalancer(
       command: ['chroot', folders.root, haproxyBinary, '-db', '-f', '/etc/haproxy.cfg'],
       logFile: folders.log,
     })
+    // Without systemd, it has no scope whose CPU weight matches that of the machines.
+    tryCall(() => setPriority(started.pid, -6))
     await untilResponding(started, folders)
   })
 }
