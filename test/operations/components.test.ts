@@ -28,8 +28,8 @@ async function threeMasters(stopped: Record<string, string[]> = {}) {
     })
   }
   const host = async (id) => ({
-    async run([program, ...words]) {
-      if (program.endsWith('node'))
+    async run([, ...words]) {
+      if (words.includes('/opt/holdfast/node'))
         return { stdout: JSON.stringify(await probe(id, JSON.parse(words.at(-1)))) }
       const [unmark = '', mark = ''] = words.slice(4)
       for (const name of unmark.split(' ')) marks.get(id).delete(name)
