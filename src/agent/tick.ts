@@ -24,11 +24,10 @@ export function tick(pauseMs = tickMs): Promise<void> {
 
 /** Like `setInterval`, but on the ticks. It does not keep the process alive. */
 export function every(pauseMs: number, check: () => unknown): void {
-  const next = (): void => {
+  void sleep(alignedPauseMs(pauseMs, performance.now()), undefined, { ref: false }).then(() => {
     every(pauseMs, check)
     check()
-  }
-  setTimeout(next, alignedPauseMs(pauseMs, performance.now())).unref()
+  })
 }
 
 const waiters = new Set<() => void>()
