@@ -45,6 +45,11 @@ export async function* through(
     }
     transform.end()
   }
-  feed().catch((error: Error) => transform.destroy(error))
-  yield* transform
+  const feeding = feed().catch((error: Error) => transform.destroy(error))
+  try {
+    yield* transform
+  } finally {
+    // The caller may go on to drain the source, which has no effect while `feed` is still reading it.
+    await feeding
+  }
 }
