@@ -87,12 +87,18 @@ async function killTasks(tasks: readonly Task[]): Promise<void> {
 }
 
 /**
- * Running containers of the pod according to containerd, including its sandbox. kubelet appends the node's name, which
- * need not be the host's. Only static pods have a UID without dashes.
+ * Running containers of the pod according to containerd, including its sandbox, which alone has the pod's labels.
+ * kubelet appends the node's name, so the start of the pod's name also fits a user's `kube-apiserver-proxy`. Only
+ * static pods have a UID without dashes.
  */
 async function tasksOf(pod: string): Promise<Task[]> {
-  const label = `labels."io.kubernetes.pod.name"~="^${pod}-",labels."io.kubernetes.pod.uid"~="^[0-9a-f]+$"`
-  const containers = linesOf(await ctr('containers', 'list', '--quiet', label))
+  const ofPod = `labels."io.kubernetes.pod.name"~="^${pod}-",labels."io.kubernetes.pod.uid"~="^[0-9a-f]+$"`
+  const container = pod.startsWith('etcd-') ? 'etcd' : pod
+  const filters = [
+    `${ofPod},labels.component==${pod}`,
+    `${ofPod},labels."io.kubernetes.container.name"==${container}`,
+  ]
+  const containers = linesOf(await ctr('containers', 'list', '--quiet', ...filters))
   if (containers.length === 0) return []
   return linesOf(await ctr('tasks', 'list')).flatMap((line) => {
     const [id = '', pid = ''] = line.split(/ +/)

@@ -14,8 +14,7 @@ import {
   type Stored,
   StoreUnavailableError,
 } from '../../state/store/store.ts'
-import type { SnapshotReceipt } from './api/wire.ts'
-import { CloudUnavailableError, call } from './api/wire.ts'
+import { CloudUnavailableError, call, type SnapshotReceipt } from './api/wire.ts'
 import { identityFormat } from './records/formats.ts'
 
 interface LocalInstanceProviderOptions {
