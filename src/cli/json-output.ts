@@ -187,6 +187,7 @@ type Machine = {
   bootedAt: string
   trouble?: string // why it is not running
   userData?: object // what it was created with; internal
+  isSpare?: boolean // on existing hosts
   heartbeat?: { machine: string; at: string; seat?: string; waiting: Record<string, string> }
   differences?: string[] // from its group
   repair?: string // when it will be restarted or replaced, or why not

@@ -6,7 +6,7 @@ export const machineHeadings = ['name', 'role', 'zone', 'address', 'state', 'age
 /** One row of `get machines`, for a terminal with 80 columns. */
 export const machineRow = (machine: ListedMachine, nowMs: number): string[] => [
   machine.id,
-  machine.role,
+  machine.isSpare ? 'spare' : machine.role,
   machine.zone,
   machine.address,
   machine.state,

@@ -171,6 +171,19 @@ describe('backup verify', () => {
     expect(readdirSync(temporary)).toEqual([])
   })
 
+  test('without credentials, it names the variables for the access key', async () => {
+    await backUp(1)
+    for (const name of [...accessKeyVariables, 'AWS_ACCESS_KEY_ID', 'AWS_PROFILE'])
+      vi.stubEnv(name, undefined)
+    for (const name of ['AWS_CONFIG_FILE', 'AWS_SHARED_CREDENTIALS_FILE'])
+      vi.stubEnv(name, join(cli.cwd, 'missing'))
+
+    expect(await verify()).toMatchObject({
+      code: 2,
+      error: { code: 'aws-credentials-missing', remedy: `Set ${accessKeyVariables.join(' and ')}.` },
+    })
+  })
+
   test('reads a directory', async () => {
     const { id } = await backUp(1)
     const from = (folder: string) => json(['backup', 'verify', folder, ...keyFlags()])

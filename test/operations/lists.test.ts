@@ -127,3 +127,22 @@ test('a host that does not respond has no age', () => {
 
   expect(machineRow(silent, Date.now()).at(-1)).toBe('-')
 })
+
+test('an existing host is listed with its declared zone, and a spare as a spare', async () => {
+  const machine = (id, group) => ({ id, group, role: 'node', zone: 'hosts', bootedAt: '' })
+  const machines = [machine('host-c', 'nodes'), machine('host-d', 'spares')]
+  const hosts = [{ name: 'host-c' }, { name: 'host-d', zone: 'rack-2' }]
+  const cluster = {
+    name: 'good',
+    declaration: { cluster: { spec: { hosts } } },
+    cloud: { observe: async () => ({ machines }) },
+    provider: {},
+  }
+
+  const listed = await listMachines(operation, cluster)
+
+  expect(listed.map((one) => machineRow(one, 0).slice(0, 3))).toEqual([
+    ['host-c', 'node', 'hosts'],
+    ['host-d', 'spare', 'rack-2'],
+  ])
+})

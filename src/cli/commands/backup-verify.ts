@@ -21,7 +21,9 @@ interface VerifyFlags extends CommonOptions, BucketFlags {
 }
 
 const examples = `
-Does not need the cluster, HOLDFAST_HOME or root.
+Does not need the cluster, HOLDFAST_HOME or root. For a bucket, set
+HOLDFAST_BACKUPS_ACCESS_KEY_ID and HOLDFAST_BACKUPS_SECRET_ACCESS_KEY, or use
+your AWS credentials.
 Exits with 3 if the backup is older than --max-age.
 
 Examples:

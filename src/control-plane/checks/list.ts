@@ -1,4 +1,4 @@
-import { installedLabel, ports } from '../../base/constants.ts'
+import { drillNamespacePrefix, installedLabel, ports } from '../../base/constants.ts'
 import { mapLimit } from '../../base/pool.ts'
 import { apiServicesPath } from '../../kube/api/admission.ts'
 import {
@@ -157,8 +157,10 @@ const terminatingMs = ({ metadata }: Namespace): number =>
 
 /** Kubernetes deletes the pods first, and may not set a condition until they are gone. */
 function reasonsOf(namespace: Namespace, pods: readonly Pod[]): string[] {
+  // A drill leaves thousands of objects, which are deleted one at a time.
+  const takesLong = pods.length > 0 || namespace.metadata?.name?.startsWith(drillNamespacePrefix)
+  if (takesLong && terminatingMs(namespace) <= stuckAfterMs.withPods) return []
   if (pods.length === 0) return [whyStuck(namespace)]
-  if (terminatingMs(namespace) <= stuckAfterMs.withPods) return []
   const names = pods.map(
     ({ metadata, spec }) =>
       `${metadata?.name} (${metadata?.finalizers?.join(', ') ?? `on ${spec?.nodeName}`})`,

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { HoldfastError } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { mayLose } from '../../core/quorum/majority.ts'
+import { hostsZone } from '../../spec/types.ts'
 import { type Drill, isKill, type Target } from './catalog.ts'
 import type { Observation } from './observation.ts'
 import { mayLoseMore } from './strength.ts'
@@ -155,6 +156,13 @@ function refuseLossOfQuorum(
   const lost = hit.filter(({ role }) => role === 'master').length
   if (lost === 0 || (mayLoseMore(observation) ?? 0) >= lost) return
   const masters = observation.inventory.machines.filter(({ role }) => role === 'master').length
+  if (drill.target === 'zone' && hit[0]?.zone === hostsZone)
+    throw refusal(
+      cluster,
+      drill,
+      'drills treat all existing hosts as one zone',
+      'Run `partition` on one master',
+    )
   if (mayLose(masters, masters) < lost)
     throw refusal(
       cluster,

@@ -72,6 +72,6 @@ async function backupKey(operation: Operation, cluster: string, needsCopy: boole
   const command = '`holdfast export backup-key --file FILE`'
   if (!(await hasOwnKey(home))) return failed(`it is gone from ${home.dir}. Verify your copy with ${command}`)
   return needsCopy
-    ? failed(`a lost cluster cannot be restored without it. Run ${command}, and keep FILE on another machine`)
+    ? failed(`this workstation's key has no copy. Run ${command}, and keep FILE on another machine`)
     : passed('on this workstation, like the backups')
 }

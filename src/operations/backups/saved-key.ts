@@ -90,7 +90,7 @@ export async function exportableKey(workstation: Workstation, request: KeyReques
   if (request.keyFile === undefined && (await tryBackupPublicKey(home)) === undefined)
     throw new HoldfastError('backup-key-missing', `${home.dir} has no backup key`, {
       remedy:
-        'Export it on the workstation that created the cluster. `holdfast create cluster` creates the first one.',
+        'Export it on the workstation that created or protected the cluster. To check a copy, add `--key FILE`.',
     })
   const key = await backupPrivateKey(home, request.keyFile)
   await refuseUseless(workstation, key, request)

@@ -51,6 +51,7 @@ export async function listInventory(cluster: Cluster): Promise<Inventory> {
 
 /** A machine with its last heartbeat, if there is one. */
 export interface ListedMachine extends Machine {
+  isSpare?: boolean
   heartbeat?: Heartbeat
   /** How it differs from its group; see `differences` in `src/core/plan/machine-settings.ts`. */
   differences?: string[]
@@ -74,7 +75,15 @@ export async function listMachines(operation: Operation, cluster: Cluster): Prom
     inventory.machines.map(async (machine) => {
       const heartbeat = await readHeartbeat(operation.store, cluster.name, machine.id)
       const differences = outdated.get(machine.id)
-      return { ...machine, ...(heartbeat ? { heartbeat } : {}), ...(differences ? { differences } : {}) }
+      // Plans treat existing hosts as one zone, and their spares as workers.
+      const host = declaration.cluster.spec.hosts?.find(({ name }) => name === machine.id)
+      const declared = host && { zone: host.zone ?? machine.zone, isSpare: machine.group === 'spares' }
+      return {
+        ...machine,
+        ...declared,
+        ...(heartbeat ? { heartbeat } : {}),
+        ...(differences ? { differences } : {}),
+      }
     }),
   )
   const repairs =

@@ -26,7 +26,7 @@ const smokeTestPauseMs = 3_000
 const withoutSmokeTest: CheckResult = {
   name: 'trial',
   title: 'Pods start, resolve names and connect',
-  ...notChecked('on a cluster that was only adopted, the smoke test needs --trial'),
+  ...notChecked('on a cluster that was only adopted or protected, the smoke test needs --trial'),
 }
 
 interface ValidateOptions {

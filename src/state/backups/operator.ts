@@ -1,5 +1,5 @@
 import { operatorAws } from '../../base/aws/operator.ts'
-import { messageOf } from '../../base/errors.ts'
+import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
 import { type Report, warn } from '../../base/events.ts'
 import type { Home } from '../../base/system/home.ts'
 import { isKey } from '../store/keys.ts'
@@ -22,11 +22,22 @@ export function givenKey(): Destination['accessKey'] {
 }
 
 /** An access key in the environment takes precedence: the recorded one may have been revoked. */
-export const openAsOperator = (
+export function openAsOperator(
   { home }: { home: Pick<Home, 'dir'> },
   destination: Destination,
-): DestinationStore =>
-  openDestination({ ...destination, accessKey: givenKey() ?? destination.accessKey }, operatorAws(), home.dir)
+): DestinationStore {
+  const aws = operatorAws()
+  const credentials: typeof aws.credentials = () =>
+    aws.credentials().catch((cause: unknown) => {
+      if (!destination.endpoint || !hasCode(cause, 'aws-credentials-missing')) throw cause
+      throw new HoldfastError('aws-credentials-missing', `No access key for ${destination.url}`, {
+        remedy: `Set ${accessKeyVariables.join(' and ')}.`,
+        cause,
+      })
+    })
+  const accessKey = givenKey() ?? destination.accessKey
+  return openDestination({ ...destination, accessKey }, { ...aws, credentials }, home.dir)
+}
 
 /** A cluster's backups, with their copies at its backup destination. */
 export async function withCopies(

@@ -17,7 +17,12 @@ test('conditions of nodes, APIServices and namespaces are failures that name the
     metadata: { name, deletionTimestamp: new Date(Date.now() - agoMs).toISOString() },
   })
   const services = [available('v1.apps', 'True')]
-  const namespaces = [{ metadata: { name: 'default' } }, deleted('going', 10_000), deleted('ending', 60_000)]
+  const namespaces = [
+    { metadata: { name: 'default' } },
+    deleted('going', 10_000),
+    deleted('ending', 60_000),
+    deleted('holdfast-drill-1', 60_000),
+  ]
   observed.objects = {
     '/apis/apiregistration.k8s.io/v1/apiservices': services,
     '/api/v1/namespaces': namespaces,
