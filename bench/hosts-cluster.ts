@@ -129,7 +129,7 @@ function describeCluster(
     follow: (...args) => follow(operator, args),
     async untilValid() {
       await operator.holdfast(['export', 'backup-key'])
-      await retry(() => validate(operator), { timeoutMs: 180_000, everyMs: 3_000 })
+      await retry(() => validate(operator, role === 'spare'), { timeoutMs: 180_000, everyMs: 3_000 })
     },
     showLogs: () => showLogs(operator, hosts),
   }
@@ -147,11 +147,13 @@ async function follow({ say, start }: Bench, args: readonly string[]): Promise<v
   say(`that took ${seconds} s`)
 }
 
-/** A measurement needs these to pass without a note. */
-const strictChecks = ['workers-ready', 'healing']
-
 /** @throws Error with the checks that do not pass */
-export async function validate({ holdfast }: Bench): Promise<CommandRun & { checks: CheckResult[] }> {
+export async function validate(
+  { holdfast }: Bench,
+  needsSpare = false,
+): Promise<CommandRun & { checks: CheckResult[] }> {
+  // A measurement needs these to pass without a note.
+  const strictChecks = ['workers-ready', ...(needsSpare ? ['healing'] : [])]
   const run = await holdfast(['validate', 'cluster', cluster, '--quick', '--output=json'], { mayFail: true })
   const { checks }: { checks?: CheckResult[] } = JSON.parse(run.stdout || '{}')
   if (!checks) throw new Error(`\`validate\` ended with ${run.exitCode}: ${run.stdout}${run.stderr}`)
