@@ -180,7 +180,10 @@ describe('backup verify', () => {
 
     expect(await verify()).toMatchObject({
       code: 2,
-      error: { code: 'aws-credentials-missing', remedy: `Set ${accessKeyVariables.join(' and ')}.` },
+      error: {
+        code: 'aws-credentials-missing',
+        remedy: expect.stringContaining(accessKeyVariables.join(' and ')),
+      },
     })
   })
 

@@ -66,6 +66,13 @@ export function chooseVictims(
   const machines = observation.inventory.machines
     .filter(({ state }) => state === 'running')
     .sort((a, b) => `${a.role} ${a.group} ${a.id}`.localeCompare(`${b.role} ${b.group} ${b.id}`))
+  if (!choice.force && drill.target === 'zone' && machines.every(({ zone }) => zone === hostsZone))
+    throw refusal(
+      cluster,
+      drill,
+      'drills treat all existing hosts as one zone',
+      'Run `partition` on one master',
+    )
   const all = candidates(drill, machines, observation, choice)
   if (all.length === 0) {
     const what = choice.on ? `${choice.on} is not a valid target` : `no ${drill.target} found`
@@ -156,13 +163,6 @@ function refuseLossOfQuorum(
   const lost = hit.filter(({ role }) => role === 'master').length
   if (lost === 0 || (mayLoseMore(observation) ?? 0) >= lost) return
   const masters = observation.inventory.machines.filter(({ role }) => role === 'master').length
-  if (drill.target === 'zone' && hit[0]?.zone === hostsZone)
-    throw refusal(
-      cluster,
-      drill,
-      'drills treat all existing hosts as one zone',
-      'Run `partition` on one master',
-    )
   if (mayLose(masters, masters) < lost)
     throw refusal(
       cluster,

@@ -101,10 +101,10 @@ export function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
       section: 'a-master-is-down',
     },
     {
-      // Only the master that led the failover knows of it.
+      // Only the master that led the failover knows of it. It outlasts the time for which planned work holds it back.
       alert: 'HoldfastFailover',
       severity: 'warning',
-      expr: `time() - max by (node) (max_over_time(holdfast_failover_timestamp_seconds{${own}}[15m])) < 900`,
+      expr: `time() - max by (node) (max_over_time(holdfast_failover_timestamp_seconds{${own}}[20m])) < 1200`,
       for: '0s',
       summary: 'A failover has made {{ $labels.node }} a master.',
       section: 'a-failover-happened-or-no-spare-is-ready',

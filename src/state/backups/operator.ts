@@ -30,10 +30,14 @@ export function openAsOperator(
   const credentials: typeof aws.credentials = () =>
     aws.credentials().catch((cause: unknown) => {
       if (!destination.endpoint || !hasCode(cause, 'aws-credentials-missing')) throw cause
-      throw new HoldfastError('aws-credentials-missing', `No access key for ${destination.url}`, {
-        remedy: `Set ${accessKeyVariables.join(' and ')}.`,
-        cause,
-      })
+      throw new HoldfastError(
+        'aws-credentials-missing',
+        `No access key for ${destination.url}. ${messageOf(cause)}`,
+        {
+          remedy: `Set ${accessKeyVariables.join(' and ')}, or fix your AWS credentials.`,
+          cause,
+        },
+      )
     })
   const accessKey = givenKey() ?? destination.accessKey
   return openDestination({ ...destination, accessKey }, { ...aws, credentials }, home.dir)

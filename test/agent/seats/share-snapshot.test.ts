@@ -1,10 +1,12 @@
 import { randomBytes } from 'node:crypto'
 import { subscribe } from 'node:diagnostics_channel'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer as createTlsServer } from 'node:https'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { zstdCompressSync } from 'node:zlib'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { fetchSnapshot, shareSnapshot } from '../../../src/agent/seats/tasks/share-snapshot.ts'
 import { createAuthority, issueCertificate } from '../../../src/state/pki/certificates.ts'
@@ -85,4 +87,15 @@ test('a master that is late still gets a snapshot that is later', async () => {
   await Promise.all([sharing, fetchSnapshot(shared, pki, at('b'))])
 
   expect(readFileSync(at('b')).equals(content)).toBe(true)
+})
+
+test('a receiver whose disk is full fails at once, even if the source has stalled', async () => {
+  const server = createTlsServer(pki, (_, response) =>
+    response.write(zstdCompressSync(content.subarray(0, 1.5e6))),
+  )
+  await new Promise((resolve) => server.listen(shared.port, shared.address, resolve))
+
+  const fetching = fetchSnapshot(shared, pki, '/dev/full').finally(() => server.close().closeAllConnections())
+
+  await expect(fetching).rejects.toMatchObject({ code: 'ENOSPC' })
 })

@@ -92,6 +92,7 @@ export async function fetchSnapshot(
     response.destroy()
     throw new Error(`${address} is not sharing this snapshot (status ${response.statusCode})`)
   }
-  const parts = through(createZstdDecompress({ chunkSize }), response)
-  await writeFile(file, parts, { mode: 0o600 }).finally(() => response.destroy())
+  // A failure on this side must not wait for more data from a source that has stalled.
+  const decoder = createZstdDecompress({ chunkSize }).once('close', () => response.destroy())
+  await writeFile(file, through(decoder, response), { mode: 0o600 }).finally(() => response.destroy())
 }
