@@ -180,12 +180,20 @@ etcdutl snapshot restore db --data-dir=data
 sync --file-system data`,
 }
 
+/** @throws Error while a member is too busy to respond */
+async function mainMembers(bench: Bench): Promise<MemberStatus[]> {
+  const { stdout } = await bench.holdfast(['etcd', 'status', bench.cluster, '-o', 'json'])
+  const members = (JSON.parse(stdout) as MemberStatus[]).filter(({ etcd }) => etcd === 'main')
+  if (members.some(({ machine }) => !machine)) throw new Error('an etcd member does not respond')
+  return members
+}
+
 /** The backup is taken on a follower. All masters restore at the same time, each from a copy that it already has. */
 async function withEtcdTools(
   bench: Bench,
 ): Promise<Pick<Sample, 'stockBackupSeconds' | 'stockRestoreSeconds'>> {
-  const { stdout } = await bench.holdfast(['etcd', 'status', bench.cluster, '-o', 'json'])
-  const members = (JSON.parse(stdout) as MemberStatus[]).filter(({ etcd }) => etcd === 'main')
+  if (bench.isRival) return { stockBackupSeconds: Number.NaN, stockRestoreSeconds: Number.NaN }
+  const members = await retry(() => mainMembers(bench), { timeoutMs: 120_000, everyMs: 2_000 })
   const follower = members.filter(({ state }) => state === 'follower').slice(0, 1)
   const folder = '/var/lib/holdfast/bench'
   async function secondsOn(some: readonly MemberStatus[], script: string): Promise<number> {
