@@ -120,7 +120,6 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
       (field, manifest) => withSettings(context, field, manifest),
     )
   await keepTrying(context, 'kubelet', prepare, maxBackoffMs)
-  const kubeletSince = performance.now()
   const early = (await isUsingOtherApiservers(context)) ? keepMasterNode(context) : undefined
   void certificates.then((etcdPki) => keepCertificates(context, etcdPki))
   void keepSecretsKeys(context)
@@ -154,7 +153,7 @@ export async function runMaster(context: AgentContext, onSeat: (seat: string) =>
     await waitForNetwork(context, early.api, () => early.nodes()?.get(context.identity.machineId))
   await apiserver()
   void keepApiserver(main, apiserver)
-  void keepTrying(context, 'kubelet', () => restartKubeletIfUncertified(kubeletSince), maxBackoffMs)
+  void keepTrying(context, 'kubelet', restartKubeletIfUncertified, maxBackoffMs)
 
   const { api, nodes } = early ?? keepMasterNode(context)
   const ownNode = () => nodes()?.get(context.identity.machineId)

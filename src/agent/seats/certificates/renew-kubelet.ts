@@ -9,6 +9,7 @@ import { parseKubeconfig, renderKubeconfig } from '../../../state/pki/kubeconfig
 import { command } from '../../command.ts'
 import { folders, kubeletConf } from '../../context.ts'
 import { readIfThere, writeDurably } from '../../files.ts'
+import { kubeletAgeMs } from '../../kubelet-unit.ts'
 import { isStopped } from '../../stopped.ts'
 import { kubeletPem } from '../kubernetes.ts'
 
@@ -49,11 +50,11 @@ export async function renewKubelet(): Promise<void> {
 /**
  * A master's kubelet starts before its apiserver. It requests a serving certificate at startup and after 2, 6, 14, 30
  * and 62 seconds, so a restart skips the backoff. Without the certificate, no apiserver can reach the node.
- * @param startedMs when kubelet started, from `performance.now()`
+ * A recovery restarts the agent but not kubelet, so the time comes from systemd.
  * @action boot-machine
  */
-export async function restartKubeletIfUncertified(startedMs: number): Promise<void> {
-  await sleep(Math.max(0, startedMs + restartAfterMs - performance.now()))
+export async function restartKubeletIfUncertified(): Promise<void> {
+  await sleep(Math.max(0, restartAfterMs - (await kubeletAgeMs())))
   if ((await readIfThere(serverPem)) !== undefined || isStopped('kubelet')) return
   await command('systemctl', ['restart', 'kubelet'])
 }

@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { command } from '../../../../agent/command.ts'
+import { kubeletProperty } from '../../../../agent/kubelet-unit.ts'
 import { isHealthy } from '../../../../agent/node/own-health.ts'
 import { kubeletHealthUrl, whyCrashing } from '../../../../agent/settings/first-start.ts'
 import { podLogTail, runsOf, unitLogTail, whyNotStarted } from '../../../../agent/settings/log-tail.ts'
@@ -137,9 +138,6 @@ export async function replacePod(component: Component, manifest: string, isTrial
     },
   })
 }
-
-export const kubeletProperty = async (name: string): Promise<number> =>
-  Number(await command('systemctl', ['show', '--value', `--property=${name}`, 'kubelet']))
 
 /** Why the running kubelet rejected one of these pods, if it did. It does not retry until it restarts. */
 export async function whyRejected(components: readonly Component[]): Promise<string | undefined> {

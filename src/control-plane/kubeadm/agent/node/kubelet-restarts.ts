@@ -2,6 +2,7 @@ import { existsSync, statSync } from 'node:fs'
 import type { Gate } from '../../../../agent/actions/gate.ts'
 import { command } from '../../../../agent/command.ts'
 import { recordEvent } from '../../../../agent/events/record.ts'
+import { kubeletAgeMs } from '../../../../agent/kubelet-unit.ts'
 import { isHealthy } from '../../../../agent/node/own-health.ts'
 import { kubeletHealthUrl } from '../../../../agent/settings/first-start.ts'
 import { runsOf } from '../../../../agent/settings/log-tail.ts'
@@ -10,7 +11,7 @@ import { inKubernetes } from '../../../../kube/kubeadm/paths.ts'
 import { type Component, dataFolderIn } from '../../../../kube/kubeadm/static-pod.ts'
 import { runtimeResponds } from '../master/kubeadm.ts'
 import { ownPause } from '../master/own-state.ts'
-import { kubeletProperty, whyRejected } from '../master/restart.ts'
+import { whyRejected } from '../master/restart.ts'
 import { isActive, isListening, manifestPath, ownManifests, processOf } from '../master/static-pods.ts'
 
 export async function kubeletProblem(): Promise<string | undefined> {
@@ -31,8 +32,7 @@ async function startsOldPod(component: Component): Promise<boolean> {
   const bornMs = runs && statSync(runs.folder).birthtimeMs
   if (!bornMs || bornMs > changedMs) return false
   // A rewrite with the same content looks the same, so a kubelet that has started since is innocent.
-  const startedUs = await kubeletProperty('ExecMainStartTimestampMonotonic')
-  return Number(process.hrtime.bigint() / 1_000n) - startedUs > (Date.now() - changedMs) * 1_000
+  return (await kubeletAgeMs()) > Date.now() - changedMs
 }
 
 /** Time for kubelet to read a manifest, and for the old pod's last words. */
