@@ -18,6 +18,17 @@ export function within<T>(
   })
 }
 
+/** Fails once it has waited `limitMs` for the next part. The caller closes the source. */
+export async function* unlessStalled<T>(limitMs: number, source: AsyncIterable<T>): AsyncGenerator<T> {
+  const parts = source[Symbol.asyncIterator]()
+  const stalled = () => new Error(`no data for ${limitMs / 1000} s`)
+  for (;;) {
+    const { done, value } = await within(limitMs, parts.next(), stalled)
+    if (done) return
+    yield value
+  }
+}
+
 /** RFC 3339 in whole seconds, like Kubernetes timestamps: `2026-01-02T03:04:05Z`. */
 export const timestamp = (ms: number = Date.now()): string =>
   new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')

@@ -4,7 +4,7 @@ import { open } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import { messageOf } from '../errors.ts'
-import { timeLimitMs, within } from '../time-limit.ts'
+import { timeLimitMs, unlessStalled } from '../time-limit.ts'
 import { type CommandResult, type Host, HostCommandError, type RunOptions } from './host.ts'
 
 /** Writes stdin to $1 atomically, through the temporary file $2. */
@@ -57,16 +57,6 @@ const stallMs = 5 * 60_000
 /** A workstation may be behind a slow VPN. */
 const slowestBytesPerMs = 100
 
-async function* unlessStalled(bytes: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  const chunks = bytes[Symbol.asyncIterator]()
-  const stalled = () => new Error(`no data for ${stallMs / 1000} s`)
-  for (;;) {
-    const { done, value } = await within(stallMs, chunks.next(), stalled)
-    if (done) return
-    yield value
-  }
-}
-
 /**
  * Copies a machine's file to this workstation.
  * @param compresses false for an encrypted file. It does not shrink, and trying takes longer than sending it.
@@ -79,7 +69,7 @@ export async function download(
 ): Promise<void> {
   const sizeBytes = Number((await host.run(['stat', '-Lc', '%s', '--', remotePath])).stdout)
   async function readOutput(output: AsyncIterable<Buffer>): Promise<void> {
-    const bytes = unlessStalled(output)
+    const bytes = unlessStalled(stallMs, output)
     const file = createWriteStream(localPath, { mode: 0o600, flush: true, highWaterMark: chunkSize })
     await (compresses ? pipeline(bytes, createGunzip({ chunkSize }), file) : pipeline(bytes, file))
   }

@@ -89,13 +89,22 @@ test('a master that is late still gets a snapshot that is later', async () => {
   expect(readFileSync(at('b')).equals(content)).toBe(true)
 })
 
-test('a receiver whose disk is full fails at once, even if the source has stalled', async () => {
+async function whileSourceStalls(fetch) {
   const server = createTlsServer(pki, (_, response) =>
     response.write(zstdCompressSync(content.subarray(0, 1.5e6))),
   )
   await new Promise((resolve) => server.listen(shared.port, shared.address, resolve))
+  return fetch().finally(() => server.close().closeAllConnections())
+}
 
-  const fetching = fetchSnapshot(shared, pki, '/dev/full').finally(() => server.close().closeAllConnections())
+test('a receiver whose disk is full fails at once, even if the source has stalled', async () => {
+  const fetching = whileSourceStalls(() => fetchSnapshot(shared, pki, '/dev/full'))
 
   await expect(fetching).rejects.toMatchObject({ code: 'ENOSPC' })
+})
+
+test('a receiver gives up on a source that has stalled', async () => {
+  const fetching = whileSourceStalls(() => fetchSnapshot(shared, pki, at('b'), 20_000, 200))
+
+  await expect(fetching).rejects.toThrow('no data for 0.2 s')
 })

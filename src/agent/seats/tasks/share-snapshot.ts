@@ -8,7 +8,7 @@ import { ports } from '../../../base/constants.ts'
 import { partsOf } from '../../../base/exec/local.ts'
 import { ConnectionError, sendRequest } from '../../../base/system/http.ts'
 import { through } from '../../../base/through.ts'
-import { within } from '../../../base/time-limit.ts'
+import { unlessStalled, within } from '../../../base/time-limit.ts'
 import { retry } from '../../../base/until.ts'
 import { maxTaskMs } from '../../tasks/protocol.ts'
 
@@ -81,6 +81,8 @@ export async function fetchSnapshot(
   pki: Pki,
   file: string,
   withinMs = connectWithinMs,
+  // The source also waits for the other receivers.
+  silenceMs = 5 * stalledMs,
 ): Promise<void> {
   const options = { ...pki, agent: false, connectTimeoutMs: 5_000, signal: AbortSignal.timeout(maxTaskMs) }
   const response = await retry(
@@ -94,5 +96,6 @@ export async function fetchSnapshot(
   }
   // A failure on this side must not wait for more data from a source that has stalled.
   const decoder = createZstdDecompress({ chunkSize }).once('close', () => response.destroy())
-  await writeFile(file, through(decoder, response), { mode: 0o600 }).finally(() => response.destroy())
+  const parts = through(decoder, unlessStalled(silenceMs, response))
+  await writeFile(file, parts, { mode: 0o600 }).finally(() => response.destroy())
 }
