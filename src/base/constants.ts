@@ -33,8 +33,6 @@ export const kubernetes = {
   oldestConverted: '1.29',
 } as const
 
-export const drillNamespacePrefix = 'holdfast-drill-'
-
 /** On each machine: one file per deliberately stopped component. */
 export const stoppedFolder = '/var/lib/holdfast/stopped'
 

@@ -1,4 +1,4 @@
-import { drillNamespacePrefix, installedLabel, ports } from '../../base/constants.ts'
+import { installedLabel, ports } from '../../base/constants.ts'
 import { mapLimit } from '../../base/pool.ts'
 import { apiServicesPath } from '../../kube/api/admission.ts'
 import {
@@ -10,7 +10,7 @@ import {
   type Pod,
 } from '../../kube/api/objects.ts'
 import { portsOfMaster } from '../../kube/network/reserved-ports.ts'
-import { whyStuck } from '../../kube/smoke-test/causes.ts'
+import { obstaclesOf, whyStuck } from '../../kube/smoke-test/causes.ts'
 import { shortenMessage } from '../../kube/smoke-test/findings.ts'
 import { pathOf } from '../../kube/smoke-test/namespaces.ts'
 import { unhealthyConditions } from '../../kube/smoke-test/nodes.ts'
@@ -107,8 +107,8 @@ export const portsAreFree: ApiCheck = {
 
 const maxNamed = 10
 const maxConcurrentRequests = 4
-/** Pods may take minutes to terminate. */
-const stuckAfterMs = { withPods: 5 * 60_000, withoutPods: 30_000 }
+/** Pods may take minutes to terminate, and thousands of objects to be deleted. */
+const stuckAfterMs = { whileEmptied: 5 * 60_000, otherwise: 30_000 }
 
 const unlessAny = (problems: readonly string[], summary: string): CheckOutcome =>
   outcome(truncated(problems, maxNamed), summary)
@@ -155,12 +155,16 @@ export const apiServices: ApiCheck = {
 const terminatingMs = ({ metadata }: Namespace): number =>
   Date.now() - Date.parse(metadata?.deletionTimestamp ?? '')
 
+/** The namespace controller reports an obstacle only after it has gone through all objects. */
+const isBeingEmptied = (namespace: Namespace): boolean =>
+  namespace.spec?.finalizers?.includes('kubernetes') === true &&
+  obstaclesOf(namespace).length === 0 &&
+  terminatingMs(namespace) <= stuckAfterMs.whileEmptied
+
 /** Kubernetes deletes the pods first, and may not set a condition until they are gone. */
 function reasonsOf(namespace: Namespace, pods: readonly Pod[]): string[] {
-  // A drill leaves thousands of objects, which are deleted one at a time.
-  const takesLong = pods.length > 0 || namespace.metadata?.name?.startsWith(drillNamespacePrefix)
-  if (takesLong && terminatingMs(namespace) <= stuckAfterMs.withPods) return []
-  if (pods.length === 0) return [whyStuck(namespace)]
+  if (pods.length === 0) return isBeingEmptied(namespace) ? [] : [whyStuck(namespace)]
+  if (terminatingMs(namespace) <= stuckAfterMs.whileEmptied) return []
   const names = pods.map(
     ({ metadata, spec }) =>
       `${metadata?.name} (${metadata?.finalizers?.join(', ') ?? `on ${spec?.nodeName}`})`,
@@ -175,12 +179,15 @@ export const noStuckNamespaces: ApiCheck = {
   title: 'No namespace is stuck in Terminating',
   async run(context) {
     const slow = (await context.objects<Namespace>('/api/v1/namespaces')).filter(
-      (one) => terminatingMs(one) > stuckAfterMs.withoutPods,
+      (one) => terminatingMs(one) > stuckAfterMs.otherwise,
     )
     const reasons = await mapLimit(slow, maxConcurrentRequests, async (one) =>
       reasonsOf(one, await context.objects<Pod>(`${pathOf(one)}/pods`)),
     )
-    return unlessAny(reasons.flat(), 'none')
+    const unchecked = slow
+      .filter(isBeingEmptied)
+      .map(({ metadata }) => `${metadata?.name} is still being emptied`)
+    return outcome(truncated(reasons.flat(), maxNamed), 'none', { unchecked: truncated(unchecked, maxNamed) })
   },
 }
 

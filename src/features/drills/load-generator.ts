@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto'
-import { drillNamespacePrefix } from '../../base/constants.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { untilClear } from '../../base/until.ts'
 import {
@@ -66,6 +65,7 @@ export interface LoadGenerator extends Writer {
   stop(): Promise<LoadResult & { namespace: string }>
 }
 
+export const drillNamespacePrefix = 'holdfast-drill-'
 export const newNamespace = (): string => `${drillNamespacePrefix}${randomBytes(4).toString('hex')}`
 export const acknowledged = (record: WriteRecord): boolean => record.status === 201
 

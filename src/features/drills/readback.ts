@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { drillNamespacePrefix } from '../../base/constants.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { retry, untilClear } from '../../base/until.ts'
 import { type ApiClient, type ApiTarget, apiClient } from './api-client.ts'
+import { drillNamespacePrefix } from './load-generator.ts'
 
 /** How to reach one master's own apiserver. On existing hosts, a master's address routes to a load balancer instead. */
 export interface OwnApiserver {

@@ -17,12 +17,7 @@ test('conditions of nodes, APIServices and namespaces are failures that name the
     metadata: { name, deletionTimestamp: new Date(Date.now() - agoMs).toISOString() },
   })
   const services = [available('v1.apps', 'True')]
-  const namespaces = [
-    { metadata: { name: 'default' } },
-    deleted('going', 10_000),
-    deleted('ending', 60_000),
-    deleted('holdfast-drill-1', 60_000),
-  ]
+  const namespaces = [{ metadata: { name: 'default' } }, deleted('going', 10_000), deleted('ending', 60_000)]
   observed.objects = {
     '/apis/apiregistration.k8s.io/v1/apiservices': services,
     '/api/v1/namespaces': namespaces,
@@ -45,4 +40,25 @@ test('conditions of nodes, APIServices and namespaces are failures that name the
       reason: expect.stringMatching(reason),
     })),
   )
+})
+
+test.each([
+  ['is unknown for five minutes', 60_000, [], 'not-checked'],
+  ['is stuck after that', 400_000, [], 'failed'],
+  [
+    'is stuck once it has an obstacle',
+    60_000,
+    [{ type: 'NamespaceContentRemaining', status: 'True' }],
+    'failed',
+  ],
+])('a namespace that Kubernetes is emptying %s', async (_, agoMs, conditions, status) => {
+  const observed = healthy()
+  const metadata = { name: 'large', deletionTimestamp: new Date(Date.now() - agoMs).toISOString() }
+  observed.objects = {
+    '/api/v1/namespaces': [{ metadata, spec: { finalizers: ['kubernetes'] }, status: { conditions } }],
+  }
+
+  const result = await noStuckNamespaces.run(contextOf(observed))
+
+  expect([statusOf(result), result.reason]).toEqual([status, expect.stringContaining('large')])
 })
