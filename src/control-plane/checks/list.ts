@@ -155,10 +155,13 @@ export const apiServices: ApiCheck = {
 const terminatingMs = ({ metadata }: Namespace): number =>
   Date.now() - Date.parse(metadata?.deletionTimestamp ?? '')
 
-/** The namespace controller reports an obstacle only after it has gone through all objects. */
+/**
+ * The namespace controller reports an obstacle only after it has gone through all objects. It reports a failure
+ * whenever deleting one kind takes more than a minute, and then continues.
+ */
 const isBeingEmptied = (namespace: Namespace): boolean =>
   namespace.spec?.finalizers?.includes('kubernetes') === true &&
-  obstaclesOf(namespace).length === 0 &&
+  obstaclesOf(namespace).every(({ type }) => type === 'NamespaceDeletionContentFailure') &&
   terminatingMs(namespace) <= stuckAfterMs.whileEmptied
 
 /** Kubernetes deletes the pods first, and may not set a condition until they are gone. */

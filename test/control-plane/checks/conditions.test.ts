@@ -44,6 +44,12 @@ test('conditions of nodes, APIServices and namespaces are failures that name the
 
 test.each([
   ['is unknown for five minutes', 60_000, [], 'not-checked'],
+  [
+    'is unknown after a request timed out',
+    90_000,
+    [{ type: 'NamespaceDeletionContentFailure', status: 'True' }],
+    'not-checked',
+  ],
   ['is stuck after that', 400_000, [], 'failed'],
   [
     'is stuck once it has an obstacle',

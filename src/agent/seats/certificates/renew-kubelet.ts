@@ -17,8 +17,10 @@ import { kubeletPem } from '../kubernetes.ts'
 const bootstrapConf = '/etc/kubernetes/bootstrap-kubelet.conf'
 const serverPem = '/var/lib/kubelet/pki/kubelet-server-current.pem'
 const timeoutMs = 90_000
-/** kubelet has made three requests by then. */
+/** By then, kubelet's pauses between attempts are longer than a restart. */
 const restartAfterMs = 18_000
+/** A restart discards a pending certificate request, so an agent that keeps crashing must not repeat it. */
+const restartedMark = '/run/holdfast-kubelet-restarted'
 
 /** kubelet then exits at every start. During a renewal, it has the bootstrap file instead. */
 export const hasLostKubeletCertificate = (): boolean => !existsSync(kubeletPem) && !existsSync(bootstrapConf)
@@ -48,15 +50,17 @@ export async function renewKubelet(): Promise<void> {
 }
 
 /**
- * A master's kubelet starts before its apiserver. It requests a serving certificate at startup and after 2, 6, 14, 30
- * and 62 seconds, so a restart skips the backoff. Without the certificate, no apiserver can reach the node.
+ * A master's kubelet starts before its apiserver, and backs off on every request. It asks for its serving certificate
+ * only once it has a Node, so one without that certificate is still behind. It is restarted at most once per boot.
  * A recovery restarts the agent but not kubelet, so the time comes from systemd.
  * @action boot-machine
  */
 export async function restartKubeletIfUncertified(): Promise<void> {
   await sleep(Math.max(0, restartAfterMs - (await kubeletAgeMs())))
-  if ((await readIfThere(serverPem)) !== undefined || isStopped('kubelet')) return
+  if ((await readIfThere(serverPem)) !== undefined || isStopped('kubelet') || existsSync(restartedMark))
+    return
   await command('systemctl', ['restart', 'kubelet'])
+  await writeDurably(restartedMark, '')
 }
 
 async function bootstrapWithCurrentCertificate(): Promise<void> {
