@@ -1,6 +1,7 @@
 import { hasCode, messageOf } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
 import { isTooNew } from '../../base/format.ts'
+import { retry } from '../../base/until.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { type Backup, byAge } from '../../state/backups/backup.ts'
 import { warnOnUnreadable } from '../../state/backups/operator.ts'
@@ -33,7 +34,14 @@ export async function takeBackups(
   const taken: Backup[] = []
   for (const etcd of controlPlane.etcdNames.filter((name) => etcds.includes(name))) {
     const title = `Back up etcd ${etcd} of ${cluster.name}`
-    const backup = await asStep(operation.report, etcd, title, () => controlPlane.backUp(etcd, manual))
+    const backup = await asStep(operation.report, etcd, title, () =>
+      // Its name has the time in seconds, and another master may finish a scheduled one in the same second.
+      retry(
+        () => controlPlane.backUp(etcd, manual),
+        { timeoutMs: 10_000, everyMs: 0 },
+        (error) => !hasCode(error, 'backup-exists'),
+      ),
+    )
     if (backup.copyError) operation.report({ type: 'warning', message: backup.copyError })
     taken.push(backup)
   }
