@@ -6,9 +6,9 @@ const partBytes = 2 ** 20
 
 /**
  * Joins small parts in one reused buffer. A socket delivers 16 to 64 kB at a time, and handing each of those to
- * another thread costs more than compressing it.
+ * another thread costs more than compressing or writing it.
  */
-async function* inLargeParts(parts: Parts): Parts {
+export async function* inLargeParts(parts: Parts): Parts {
   const joined = Buffer.allocUnsafe(partBytes)
   let length = 0
   for await (const part of parts) {

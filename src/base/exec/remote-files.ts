@@ -1,9 +1,8 @@
 import { randomBytes } from 'node:crypto'
-import { createWriteStream } from 'node:fs'
-import { open } from 'node:fs/promises'
-import { pipeline } from 'node:stream/promises'
+import { open, writeFile } from 'node:fs/promises'
 import { createGunzip } from 'node:zlib'
 import { messageOf } from '../errors.ts'
+import { inLargeParts, through } from '../through.ts'
 import { timeLimitMs, unlessStalled } from '../time-limit.ts'
 import { type CommandResult, type Host, HostCommandError, type RunOptions } from './host.ts'
 
@@ -69,9 +68,9 @@ export async function download(
 ): Promise<void> {
   const sizeBytes = Number((await host.run(['stat', '-Lc', '%s', '--', remotePath])).stdout)
   async function readOutput(output: AsyncIterable<Buffer>): Promise<void> {
-    const bytes = unlessStalled(stallMs, output)
-    const file = createWriteStream(localPath, { mode: 0o600, flush: true, highWaterMark: chunkSize })
-    await (compresses ? pipeline(bytes, createGunzip({ chunkSize }), file) : pipeline(bytes, file))
+    const received = unlessStalled(stallMs, inLargeParts(output))
+    const parts = compresses ? through(createGunzip({ chunkSize }), received) : received
+    await writeFile(localPath, parts, { mode: 0o600, flush: true })
   }
   const program = compresses ? (['gzip', '-1c'] as const) : (['cat'] as const)
   const timeoutMs = stallMs + Math.ceil(sizeBytes / slowestBytesPerMs)
