@@ -58,7 +58,8 @@ test('a full disk on the workstation is named', async () => {
 function slowHost(pauseMs: number) {
   const part = Buffer.alloc(25 * 2 ** 20)
   async function* parts() {
-    for (let count = 0; count < 4; count++) yield new Promise((send) => setTimeout(send, pauseMs, part))
+    for (let count = 0; count < 4; count++)
+      yield new Promise((send) => pauseMs < Infinity && setTimeout(send, pauseMs, part))
   }
   return {
     async run(_, { readOutput, timeoutMs } = {}) {
@@ -70,7 +71,7 @@ function slowHost(pauseMs: number) {
 
 test.each([
   ['finishes over a slow link', 4, 'done'],
-  ['ends once nothing arrives', 60, 'no data'],
+  ['ends once nothing arrives', Infinity, 'no data'],
 ])('a download %s', async (_, pauseMinutes, outcome) => {
   const { here } = await fileOf(0)
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
