@@ -88,6 +88,8 @@ export async function runProcess(
     if (options.graceful) terminate((signal) => child.kill(signal))
     else kill()
   })
+  // Node discards the output of a process that exits while nothing listens, and the reader may begin later.
+  if (options.readOutput) child.stdout?.on('readable', () => {})
   const reading = options.readOutput?.(child.stdout as Readable).then(
     () => ({}),
     (readError: unknown) => {

@@ -104,3 +104,15 @@ test("a login script's output is no part of the bytes, however they are split", 
     expect(seen).toEqual([sent.subarray(0, 11), sent.subarray(11)])
   }
 })
+
+test('a reader that begins after the command has exited gets all its output', async () => {
+  let read = ''
+  async function readOutput(bytes) {
+    await new Promise((resolve) => setTimeout(resolve, 300))
+    for await (const part of bytes) read += part
+  }
+
+  await localHost().run(['echo', 'early'], { readOutput })
+
+  expect(read).toBe('early\n')
+})
