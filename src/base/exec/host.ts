@@ -22,7 +22,7 @@ export interface RunOptions {
   timeoutMs?: number
   /** Text that must never appear in an error. */
   secrets?: readonly string[]
-  /** Reads standard output as bytes, in place of `stdout`. If it fails, the command is killed. */
+  /** Reads all of standard output as bytes, in place of `stdout`. If it fails, the command is killed. */
   readOutput?: (bytes: AsyncIterable<Buffer>) => Promise<void>
 }
 

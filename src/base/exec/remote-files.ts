@@ -68,8 +68,8 @@ export async function download(
 ): Promise<void> {
   const sizeBytes = Number((await host.run(['stat', '-Lc', '%s', '--', remotePath])).stdout)
   async function readOutput(output: AsyncIterable<Buffer>): Promise<void> {
-    const received = unlessStalled(stallMs, inLargeParts(output))
-    const parts = compresses ? through(createGunzip({ chunkSize }), received) : received
+    const received = unlessStalled(stallMs, output)
+    const parts = compresses ? through(createGunzip({ chunkSize }), received) : inLargeParts(received)
     await writeFile(localPath, parts, { mode: 0o600, flush: true })
   }
   const program = compresses ? (['gzip', '-1c'] as const) : (['cat'] as const)

@@ -23,7 +23,7 @@ export interface ProcessOptions {
   killAfterMs?: number
   /** Receives standard output and standard error as they arrive. */
   onOutput?: (text: string) => void
-  /** Reads standard output as bytes, in place of `stdout`. If it fails, the process is killed. */
+  /** Reads all of standard output as bytes, in place of `stdout`. If it fails, the process is killed. */
   readOutput?: ((bytes: AsyncIterable<Buffer>) => Promise<void>) | undefined
 }
 

@@ -54,9 +54,9 @@ test('a full disk on the workstation is named', async () => {
   await expect(download(localHost(), there, '/dev/full')).rejects.toThrow('no space left')
 })
 
-/** Sends 100 MiB in four parts, and is killed after its timeout, like a real command. */
-function slowHost(pauseMs: number) {
-  const part = Buffer.alloc(25 * 2 ** 20)
+/** Sends four parts of a 100 MiB file, and is killed after its timeout, like a real command. */
+function slowHost(pauseMs: number, partBytes: number) {
+  const part = Buffer.alloc(partBytes)
   async function* parts() {
     for (let count = 0; count < 4; count++)
       yield new Promise((send) => pauseMs < Infinity && setTimeout(send, pauseMs, part))
@@ -64,20 +64,21 @@ function slowHost(pauseMs: number) {
   return {
     async run(_, { readOutput, timeoutMs } = {}) {
       if (readOutput) await within(timeoutMs, readOutput(parts()), () => new Error('timed out'))
-      return { stdout: String(4 * part.length) }
+      return { stdout: String(100 * 2 ** 20) }
     },
   }
 }
 
 test.each([
-  ['finishes over a slow link', 4, 'done'],
-  ['ends once nothing arrives', Infinity, 'no data'],
-])('a download %s', async (_, pauseMinutes, outcome) => {
+  ['finishes over a slow link', 4, 25 * 2 ** 20, 'done'],
+  ['goes on while small parts arrive', 4, 32_768, 'done'],
+  ['ends once nothing arrives', Infinity, 1, 'no data'],
+])('a download %s', async (_, pauseMinutes, partBytes, outcome) => {
   const { here } = await fileOf(0)
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
   onTestFinished(() => void vi.useRealTimers())
   let ended: string | undefined
-  download(slowHost(pauseMinutes * 60_000), 'there', here, { compresses: false }).then(
+  download(slowHost(pauseMinutes * 60_000, partBytes), 'there', here, { compresses: false }).then(
     () => (ended = 'done'),
     ({ message }) => (ended = message),
   )
