@@ -73,7 +73,7 @@ export async function killForGood(bench: Bench, cluster: string): Promise<number
   const atMs = nowMs()
   await Promise.all([
     ...machines.map(({ id }) => cloud.power(id, 'kill')),
-    bench.holdfast(['update', 'cluster', cluster, '--yes']),
+    bench.holdfast(['update', 'cluster', cluster, '--yes', '--delete-data']),
   ])
   return atMs
 }

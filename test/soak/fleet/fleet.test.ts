@@ -191,7 +191,7 @@ test('a member dies: its application moves, and it gets what it missed when it r
   await succeeds(apply('both', appObjects('both', { version: 'v2' }), '--wait', '0'))
   const { code, out } = await holdfast(['fleet', 'validate', 'shop'])
   expect([code, out]).toEqual([3, expect.stringContaining('cannot lose another cluster')])
-  expect((await holdfast(['fleet', 'delete', 'app', 'shop', 'one', '--yes'])).code).toBe(3)
+  expect((await holdfast(['fleet', 'delete', 'app', 'shop', 'one', '--yes', '--delete-data'])).code).toBe(3)
   expect((await one('killed')).longestGapMs).toBeLessThan(90_000)
   expect((await both('killed')).longestGapMs).toBeLessThan(3_000)
 
@@ -292,9 +292,10 @@ test('a fleet load balancer that dies is restarted', async () => {
 test('deleting an application lists its data first', async () => {
   const words = ['fleet', 'delete', 'app', 'shop', 'one']
   expect(await mustRun(words)).toContain('the PVC one/one')
+  expect((await holdfast([...words, '--yes'])).code).toBe(2)
   expect(await statusOn(east, '/api/v1/namespaces/one')).toBe(200)
 
-  await mustRun([...words, '--yes'])
+  await mustRun([...words, '--yes', '--delete-data'])
 
   for (const member of [east, west])
     await eventually('it is gone', minutes, async () =>
@@ -305,7 +306,7 @@ test('deleting an application lists its data first', async () => {
 
 test('a fleet with a dead member is deleted, and its application keeps running', async () => {
   const pods = await podsOn(west, 'both')
-  await mustRun(['delete', 'cluster', east, '--yes'])
+  await mustRun(['delete', 'cluster', east, '--yes', '--delete-data'])
 
   await mustRun(['fleet', 'delete', 'shop', '--yes'])
 

@@ -45,7 +45,9 @@ export async function killForGood(cluster: string): Promise<void> {
   const [declared] = [await askJson(['get', 'ig', group.name, '--name', cluster])].flat()
   const [machine] = (await inventory(cluster)).machines
   await mustRun(['replace', '-f', fileWith([{ ...declared, spec: { ...declared.spec, size: 0 } }])])
-  await Promise.all([cloud().power(machine.id, 'kill'), mustRun(['update', 'cluster', cluster, '--yes'])])
+  // With the API down, the plan cannot check what the machine holds.
+  const update = mustRun(['update', 'cluster', cluster, '--yes', '--delete-data'])
+  await Promise.all([cloud().power(machine.id, 'kill'), update])
 }
 
 export async function bringBack(cluster: string): Promise<void> {
