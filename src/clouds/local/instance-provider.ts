@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { Agent } from 'node:http'
 import type { Backups, InstanceProvider } from '../../agent/instance-provider.ts'
-import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { HoldfastError, hasCode, messageOf } from '../../base/errors.ts'
 import { partsOf, sha256OfFile } from '../../base/exec/local.ts'
 import { isTooNew } from '../../base/format.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
@@ -78,16 +78,33 @@ function remoteBackups(ask: Ask): Backups {
   return {
     list: () => ask<Backup[]>('GET', '/backups'),
     async send(path, manual) {
+      receipt = undefined
+      const takesStream = await ask('GET', '/backups/snapshot').then(
+        () => true,
+        (error: unknown) => (hasCode(error, 'no-such-call') ? false : Promise.reject(error)),
+      )
+      if (!takesStream) return sendInParts(ask, path)
       const answerTimeoutMs = 2 * timeLimitMs((await stat(path)).size)
       receipt = await ask('PUT', `/backups/snapshot?manual=${manual}`, partsOf(path), { answerTimeoutMs })
     },
     async add(backup, file) {
       // After a downgrade, the daemon needs the checksum of the whole file.
       const sha256 = receipt?.knowsEtcdChecksum ? backup.sha256 : await sha256OfFile(file)
-      // The daemon copies it to the backup destination.
+      // The daemon copies it to the backup destination. An older one stores it unchanged, and sends no response.
       const answerTimeoutMs = 2 * timeLimitMs(backup.sizeBytes)
-      return ask<Backup>('POST', '/backups', { ...backup, sha256 }, { answerTimeoutMs })
+      const sent = { ...backup, sha256 }
+      return (await ask<Backup | undefined>('POST', '/backups', sent, { answerTimeoutMs })) ?? sent
     },
+  }
+}
+
+/** Any command of an earlier release replaces the daemon with its own, and the backups must go on. */
+async function sendInParts(ask: Ask, path: string): Promise<void> {
+  let offset = 0
+  for await (const part of partsOf(path)) {
+    const body = { offset, base64: part.toString('base64') }
+    await ask('POST', '/backups/parts', body, { answerTimeoutMs: timeLimitMs(part.length) })
+    offset += part.length
   }
 }
 

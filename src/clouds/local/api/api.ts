@@ -44,7 +44,7 @@ export function machineApi(calls: MachineCalls): ApiHandler {
         return await calls.backups.list()
       case 'POST /backups':
         return await calls.backups.add(body)
-      // Running agents of earlier releases ask this first, or send their snapshots in parts.
+      // Agents ask this first, because the oldest releases accept a snapshot only in parts.
       case 'GET /backups/snapshot':
         return undefined
       case 'PUT /backups/snapshot':
