@@ -14,7 +14,7 @@ import {
   uncommittedPaths,
 } from './soak/checkout.ts'
 import { freezePath } from './soak/inputs.ts'
-import { byStatus, dueFiles, passSeconds, type SoakFile } from './soak/ledger.ts'
+import { byStatus, dueFiles, hours, passSeconds, type SoakFile } from './soak/ledger.ts'
 import { parseRequest, type Request, select, UsageError, usage } from './soak/request.ts'
 import { useTestEnvironment } from './test-environment.ts'
 
@@ -43,7 +43,6 @@ async function printStatus(request: Request): Promise<void> {
   const files = await selectedIn(checkout, request)
   const found = byStatus(files, ledger)
   const { asRun, serial } = passSeconds(files, ledger)
-  const hours = (seconds: number): string => (seconds / 3600).toFixed(1)
   if (request.isJson) return console.log(JSON.stringify(found, null, 2))
   console.log(`Passed on this code: ${found.passed.length}
 Passed earlier:      ${found['passed-earlier'].length}

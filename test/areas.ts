@@ -20,7 +20,8 @@ const listed: Record<string, Area> = {
   'fleet-clouds': { folders: ['fleet-aws', 'fleet-hosts'] },
   'hosts-create': { folders: ['hosts-installed'] },
   'hosts-diagnose': { minutes: 120 },
-  'hosts-healing': { minutes: 70 },
+  'hosts-healing': { minutes: 170 },
+  'hosts-simulation': { minutes: 60 },
   'hosts-maintenance': { folders: ['hosts-packages', 'hosts-reboot'] },
   'lived-in': { folders: ['joining'] },
   repair: { folders: ['replacing'] },
@@ -41,7 +42,7 @@ export const areas: Record<string, string[]> = Object.fromEntries(
 
 /** They judge speed or need all CPUs, so no other file runs next to them. */
 const soloFiles: string[] = [
-  'test/soak/{calico,changes,commands,conformance,fleet,fleet-hosts,hosts-faults,hosts-vm,rook,vm}/*.test.ts',
+  'test/soak/{calico,changes,commands,conformance,fleet,fleet-hosts,hosts-faults,hosts-simulation,hosts-vm,rook,vm}/*.test.ts',
   'test/soak/backups/0-during-upgrade.test.ts',
   'test/soak/healing/0[45]-*.test.ts',
   'test/soak/hosts-diagnose/{generated,reported}.test.ts',

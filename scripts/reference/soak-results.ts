@@ -1,6 +1,6 @@
 /** The part of docs/supported.md that says which tests have passed, and on which code. */
 import { type Freeze, hasPassedSince } from '../soak/freeze.ts'
-import type { Ledger } from '../soak/ledger.ts'
+import { hours, type Ledger, passSeconds } from '../soak/ledger.ts'
 import { code, table } from './markdown.ts'
 
 /** A file counts for the first subject that matches its path. */
@@ -19,31 +19,47 @@ const subjects: readonly [subject: string, path: RegExp][] = [
   ['Local clusters', /./],
 ]
 
-/** @param paths all soak files */
+/**
+ * The latest run stands for the released source, because `npm run release` refuses any other.
+ * @param paths all soak files
+ */
 export function soakResults(paths: readonly string[], ledger: Ledger, freeze: Freeze | undefined): string {
-  const hasPassed = (path: string): boolean =>
-    freeze ? hasPassedSince(freeze, ledger, path) : ledger[path]?.result === 'passed'
+  const entries = paths.flatMap((path) => ledger[path] ?? []).sort((a, b) => b.at.localeCompare(a.at))
+  const last = entries.find((entry) => entry.freeze === freeze?.commit && !entry.uncommitted)
+  if (!freeze || !last) return '**No soak test file has run on the code of this version.**'
+  const passed = paths.filter((path) => hasPassedSince(freeze, ledger, path))
+  const onLatest = passed.filter((path) => ledger[path]?.sourceHash === last.sourceHash)
+  const failedFirst = passed.filter((path) => ledger[path]?.failedOn)
   const rows = subjects.flatMap((subject) => {
     const own = paths.filter((path) => subjects.find(([, pattern]) => pattern.test(path)) === subject)
+    const among = (some: readonly string[]): number => own.filter((path) => some.includes(path)).length
     const failed = own.filter((path) => ledger[path]?.result === 'failed').length
-    const result = `${own.filter(hasPassed).length} of ${own.length}${failed > 0 ? `; **${failed} failed**` : ''}`
-    return own.length > 0 ? [[subject[0], result]] : []
+    const counts = [own.length, among(onLatest), among(passed) - among(onLatest)].map(String)
+    return own.length > 0 ? [[subject[0], ...counts, failed > 0 ? `**${failed}**` : '0']] : []
   })
-  const passed = paths.filter(hasPassed)
-  const [last] = passed.flatMap((path) => ledger[path] ?? []).sort((a, b) => b.at.localeCompare(a.at))
-  const count =
-    passed.length === paths.length ? `All ${paths.length}` : `Only ${passed.length} of ${paths.length}`
-  const since = freeze
-    ? `on the code of ${freeze.version}, at commit ${code(freeze.commit)} or with later fixes`
-    : 'on any commit, and the code has not been frozen for a release'
+  const { asRun, serial } = passSeconds(
+    passed.map((path) => ({ path })),
+    ledger,
+  )
+  const missing = paths.length - passed.length
   const summary = [
-    `**${count} soak test files have a recorded pass** ${since}.`,
-    last && `The latest pass was at commit ${code(last.commit)}.`,
-    passed.length < paths.length &&
-      'Where files are missing, the rest of this page describes what the tests cover, and not what this code has passed.',
+    `**Of ${paths.length} soak test files, ${onLatest.length} passed on the source of ${freeze.version} at commit ${code(last.commit)}, and ${passed.length - onLatest.length} only before its last fixes.**`,
+    `The source was frozen at commit ${code(freeze.commit)}.`,
+    missing > 0 &&
+      `**${missing} have not passed since.** For those, this page describes what the tests cover, and not what this code has passed.`,
+    `The passes took ${hours(asRun)} hours, with some files side by side, and add up to ${hours(serial)} hours. That leaves out failed and repeated runs.`,
   ]
-  return `${summary.filter(Boolean).join(' ')}\n\n${table(['Subject', 'Files that passed'], rows)}`
+  return [
+    summary.filter(Boolean).join(' '),
+    table(['Subject', 'Files', 'Passed on that source', 'Passed only before', 'Failed'], rows),
+    failedFirst.length > 0 &&
+      `These files failed first, and passed after a fix to the product or the test: ${failedFirst.map((path) => code(nameOf(path))).join(', ')}.`,
+  ]
+    .filter(Boolean)
+    .join('\n\n')
 }
+
+const nameOf = (path: string): string => path.replace(/^test\/soak\/|\.test\.ts$/g, '')
 
 const section =
   /(<!-- Written by `npm run reference`, from the soak's ledger\. -->\n)[\s\S]*?(\n<!-- End\. -->)/

@@ -8,7 +8,7 @@ import { messageOf } from '../../src/base/errors.ts'
 import { writeDurably } from '../../src/base/system/files.ts'
 import { inheritOwner } from '../../src/base/system/owner.ts'
 import type { Freeze } from './freeze.ts'
-import { freezePath, inputsOf, ledgerPath } from './inputs.ts'
+import { freezePath, inputsOf, isSource, ledgerPath } from './inputs.ts'
 import { type Entry, type Ledger, merge, type SoakFile } from './ledger.ts'
 
 /** Under sudo, the checkout belongs to another user, and git must not rewrite its index as root. */
@@ -32,7 +32,7 @@ export const uncommittedPaths = (root: string, { withLedger = false } = {}): str
     .map((line) => line.slice('XY '.length))
     .filter((path) => withLedger || path !== ledgerPath)
 
-type Inputs = Pick<Entry, 'inputHash' | 'uncommitted'>
+type Inputs = Pick<Entry, 'inputHash' | 'uncommitted'> & { sourceHash: string }
 
 /** Reads each file of the checkout at most once, so call it again to see later changes. */
 export function inputsIn(root: string): (test: string) => Inputs {
@@ -48,11 +48,14 @@ export function inputsIn(root: string): (test: string) => Inputs {
     const content = read(path)
     return content ? `${sha256Of(content)} ${path}\n` : ''
   })
+  const hashOf = (files: readonly string[]): string => sha256Of(files.map(line).join('')).slice(0, 16)
+  const sourceHash = hashOf(paths.filter(isSource).sort())
   return (test) => {
     const inputs = inputsOf(test, paths, (path) => read(path)?.toString() ?? '')
     return {
       ...(inputs.some((path) => changed.has(path)) && { uncommitted: true }),
-      inputHash: sha256Of(inputs.map(line).join('')).slice(0, 16),
+      sourceHash,
+      inputHash: hashOf(inputs),
     }
   }
 }
@@ -79,7 +82,10 @@ export async function soakFiles(root: string): Promise<SoakFile[]> {
     .flatMap(([area, patterns]) => {
       const paths = globSync(patterns, { cwd: root }).sort(inOrder)
       const estimatedSeconds = 60 * Math.max(leastEstimateMinutes, minutesOf(area) / paths.length)
-      return paths.map((path) => ({ path, area, estimatedSeconds, inputHash: inputs(path).inputHash }))
+      return paths.map((path) => {
+        const { sourceHash, inputHash } = inputs(path)
+        return { path, area, estimatedSeconds, sourceHash, inputHash }
+      })
     })
     .map((file, position) => ({
       ...file,

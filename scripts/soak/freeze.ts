@@ -1,11 +1,14 @@
 /** What a release needs from the ledger. Everything here is pure. */
 import { firstOf } from '../../src/spec/nearest.ts'
+import { freezePath } from './inputs.ts'
 import { type Ledger, type SoakFile, statusOf } from './ledger.ts'
 
 /** The commit at which a release's complete pass began. Only fixes follow it. */
 export interface Freeze {
   version: string
   commit: string
+  /** The areas that cover the fixes since then. */
+  fixedAreas?: string[]
 }
 
 /** Whether the file's last run passed, on committed code that contained this freeze. */
@@ -47,7 +50,22 @@ export function releaseBlockers({ version, freeze, files, ledger, uncommitted }:
       ...changes,
       `These soak files have not passed since the freeze at ${freeze.commit}. Run \`npm run soak -- --for 3h\`:${listed(missing)}`,
     ]
-  if (!files.some((file) => statusOf(file, ledger) === 'passed'))
-    return [...changes, 'The code has changed since the last soak. Run the areas that cover the change.']
-  return changes
+  const areas = freeze.fixedAreas ?? []
+  const unknown = areas.filter((name) => !files.some(({ area }) => area === name))
+  if (unknown.length > 0)
+    return [...changes, `${freezePath} names areas that do not exist:${listed(unknown)}`]
+  const beforeFixes = files.filter(({ path, sourceHash }) => ledger[path]?.sourceHash !== sourceHash)
+  if (beforeFixes.length > 0 && areas.length === 0)
+    return [
+      ...changes,
+      `The source has changed since the soak. List the areas that cover the change as fixedAreas in ${freezePath}, and run them.`,
+    ]
+  const due = beforeFixes
+    .filter(({ path, area }) => areas.includes(area) || ledger[path]?.failedOn)
+    .map(({ path }) => path)
+  if (due.length === 0) return changes
+  return [
+    ...changes,
+    `These soak files have failed or cover a fix, so run them on today's source:${listed(due)}`,
+  ]
 }

@@ -10,6 +10,8 @@ export interface Entry {
   uncommitted?: true
   /** The commit of the freeze that the tested code contained. */
   freeze?: string
+  /** Of the product alone, so a fix to a test does not change it. */
+  sourceHash?: string
   inputHash: string
   seed?: number
   /** Includes creating the cluster, if this file did. */
@@ -32,6 +34,7 @@ export interface SoakFile {
   area: string
   /** Its position in the order of all areas and their files. */
   position: number
+  sourceHash: string
   inputHash: string
   /** How many files may run at once while it does. */
   mostLanes: number
@@ -74,7 +77,10 @@ export function expectedSeconds({ path, estimatedSeconds }: SoakFile, ledger: Le
 }
 
 /** The measured time of these files' last passes. In `asRun`, files that ran side by side count their shared time once. */
-export function passSeconds(files: readonly SoakFile[], ledger: Ledger): { asRun: number; serial: number } {
+export function passSeconds(
+  files: readonly Pick<SoakFile, 'path'>[],
+  ledger: Ledger,
+): { asRun: number; serial: number } {
   const total = { asRun: 0, serial: 0 }
   for (const entry of files.flatMap(({ path }) => ledger[path] ?? [])) {
     const seconds = entry.result === 'passed' ? entry.seconds : (entry.lastPassSeconds ?? 0)
@@ -83,6 +89,8 @@ export function passSeconds(files: readonly SoakFile[], ledger: Ledger): { asRun
   }
   return total
 }
+
+export const hours = (seconds: number): string => (seconds / 3600).toFixed(1)
 
 /** A file that does not fit does not hold up shorter ones behind it. */
 export const firstThatFits = (

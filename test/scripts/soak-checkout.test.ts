@@ -115,15 +115,25 @@ test.each<[string, (root: string) => void]>([
   const root = repository()
   const before = inputsIn(root)(one)
   write(root, { 'test/soak/ledger.json': '{ }', 'docs/local.md': 'edited' })
-  expect(inputsIn(root)(one)).toEqual({ inputHash: before.inputHash })
+  expect(inputsIn(root)(one)).toEqual({ inputHash: before.inputHash, sourceHash: before.sourceHash })
 
   change(root)
 
-  const { inputHash, uncommitted } = inputsIn(root)(one)
+  const { inputHash, sourceHash, uncommitted } = inputsIn(root)(one)
   expect(inputHash).not.toBe(before.inputHash)
+  expect(sourceHash).not.toBe(before.sourceHash)
   expect(uncommitted).toBe(true)
   for (const line of ['add .', 'commit --quiet -m Change']) git(root, line)
-  expect(inputsIn(root)(one)).toEqual({ inputHash })
+  expect(inputsIn(root)(one)).toEqual({ inputHash, sourceHash })
+})
+
+test('a fix to a test is no change of the source', () => {
+  const root = repository()
+  const before = inputsIn(root)(one)
+
+  write(root, { 'test/e2e/support/setup.ts': 'edited', 'test/soak/freeze.json': '{ }' })
+
+  expect(inputsIn(root)(one).sourceHash).toBe(before.sourceHash)
 })
 
 test.runIf(process.platform === 'linux')(

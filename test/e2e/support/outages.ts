@@ -203,15 +203,17 @@ export const outages = {
   /** Configuration management puts back a flag that an administrator removed. */
   'a rewritten --bind-address': {
     async cause({ masters }) {
-      const master = masters.at(-1)
-      await setFlag(master, 'kube-apiserver', `--bind-address=${master.address}`, true)
-      await untilRunning(master, { 'kube-apiserver': `--bind-address=${master.address}` })
-      await eventually('it listens', 60_000, () => sh(master, `ss -Hltn | grep ' ${master.address}:6443 '`))
+      for (const master of masters) {
+        await setFlag(master, 'kube-apiserver', `--bind-address=${master.address}`, true)
+        await untilRunning(master, { 'kube-apiserver': `--bind-address=${master.address}` })
+        await eventually('it listens', 60_000, () => sh(master, `ss -Hltn | grep ' ${master.address}:6443 '`))
+      }
     },
     async remove({ masters }) {
-      const master = masters.at(-1)
-      await setFlag(master, 'kube-apiserver', `--bind-address=${master.address}`, false)
-      await eventually('it listens', 180_000, () => sh(master, `ss -Hltn | grep -F ' *:6443 '`))
+      for (const master of masters) {
+        await setFlag(master, 'kube-apiserver', `--bind-address=${master.address}`, false)
+        await eventually('it listens', 180_000, () => sh(master, `ss -Hltn | grep -F ' *:6443 '`))
+      }
     },
   },
 

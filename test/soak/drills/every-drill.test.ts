@@ -5,7 +5,7 @@ import { inside } from '../../e2e/support/machines.ts'
 import { clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 
-/** Each drill passes, and shows that its fault has really hit. `watching` runs kill-master and hang-machine. */
+/** Each drill passes, and shows that its fault has really hit. */
 
 beforeAll(() => sharedCluster())
 beforeEach(() => mustBeWell())
@@ -19,8 +19,10 @@ const isGone = ({ timeline, machine }) => !timeline.samples.at(-1).machines.incl
 const agentLog = (id) => inside({ id }, 'journalctl --no-pager -q --since=-90s -u holdfast-agent')
 
 test.each([
+  ['kill-master', [isGone, wasWeak]],
   ['lose-volumes', [isGone, wasWeak]],
   ['kill-worker', [isGone]],
+  ['hang-machine', [hasNewLeader, wasAvoided]],
   ['kill-etcd', [wasWeak]],
   ['hang-etcd', [hasNewLeader, wasAvoided]],
   ['kill-apiserver', [wasAvoided]],

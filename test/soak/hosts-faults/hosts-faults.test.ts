@@ -1,14 +1,16 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
-import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
+import { initPid, killMachine } from '../../../src/clouds/local/machine/machine.ts'
 import { apiserverPort, loadBalancer } from '../../aws-emulator/load-balancer.ts'
 import { kubectl, sh, withEtcdctl } from '../../e2e/support/administrator.ts'
 import { call, get, type Target, targetIn } from '../../e2e/support/client.ts'
+import { lenient } from '../../e2e/support/drills.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
 import { convertTo, hostBed } from '../../e2e/support/host-bed.ts'
 import { expectMasterVerdict } from '../../e2e/support/inspector.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { followAt } from '../../e2e/support/operator.ts'
+import { leaderFirst, mastersOf } from '../../e2e/support/pool.ts'
 import { allowOnBridge, restartHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
@@ -180,6 +182,25 @@ test.each(['per-node', 'vip', 'nginx', 'external'] as const)(
   },
 )
 
+test('a drill restarts the host of the etcd leader, and nothing is lost', async () => {
+  const [leader, other] = await leaderFirst([...'abc'].map(host))
+  const writer = await startWriter({ ...old, server: `https://${other.address}:6443` }, 10_000)
+
+  const drill = start(['drill', 'run', 'kill-master', '--on=leader', '--yes', '--output=json', ...lenient])
+  await eventually('it is down', 90_000, async () => expect(await initPid(leader.machine)).toBeFalsy())
+  // Other hosts would boot by themselves.
+  await restartHost(bed.home, leader)
+
+  const { code, out, said } = await drill
+  expect(code, said).toBe(0)
+  const [{ judgement, consistency, verdict }] = JSON.parse(out).reports
+  expect(judgement).toEqual({ passed: true, reasons: [] })
+  expect(consistency.linearizable).toBe('yes')
+  expect(verdict.longestGapMs).toBeLessThan(10_000)
+  nothingLost(await writer.stop(), 100)
+  expect(await members()).toBe('abc')
+})
+
 test('three masters become five, although a new one dies halfway, and three again', async () => {
   const writer = await startWriter(old)
   let dying: Promise<unknown> | undefined
@@ -213,4 +234,24 @@ test('a dead master is replaced by the host that the operator names', async () =
   await works()
   expect(await members()).toBe('abe')
   nothingLost(await writer.stop(), 100)
+})
+
+test('a dead master that a conversion replaced returns as a worker, and a reset leaves only its data', async () => {
+  await killMachine(bed.home, host('e').machine)
+  await sleep(5_000)
+  await run(convertTo('abd'))
+  await restartHost(bed.home, host('e'))
+
+  await run(convertTo('abd'))
+
+  expect(await mastersOf(old)).toEqual(['host-a', 'host-b', 'host-d'])
+  await works()
+
+  await run(['host', 'reset', 'host-e', '--yes'])
+
+  const others = '! -path "*/etcd-2*" ! -path "*/etcd-backups/*"'
+  expect(
+    await sh(host('e'), `find /etc/kubernetes /var/lib/holdfast -type f ${others} 2>/dev/null || :`),
+  ).toBe('')
+  await sh(host('e'), 'ls -d /var/lib/holdfast/etcd-2*')
 })

@@ -53,3 +53,7 @@ test('a missing image and an offline CA key: the certificates are renewed once i
 test('certificates that are not valid yet', { timeout }, () =>
   withstand(['certificates that are not valid yet'], { lastsMs: 20_000 }),
 )
+
+test.each(['a bad kubelet flag', 'a bad apiserver flag'] as const)('%s on all masters', { timeout }, (name) =>
+  withstand([name]),
+)

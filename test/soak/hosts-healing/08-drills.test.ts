@@ -4,7 +4,7 @@ import { lenient, traces } from '../../e2e/support/drills.ts'
 import { healingBed } from '../../e2e/support/healing-bed.ts'
 import { bootAgain } from '../../e2e/support/host-bed.ts'
 import { onEach } from '../../e2e/support/outages.ts'
-import { votersOf } from '../../e2e/support/pool.ts'
+import { leaderFirst, votersOf } from '../../e2e/support/pool.ts'
 
 const { bed, untilWhole } = healingBed()
 const reboots = bootAgain(bed)
@@ -64,6 +64,16 @@ test('lose-volumes gives a master a new member, and keeps its old data', async (
   const find = 'find "$1" -maxdepth 1 -name "$2" -newer /root/before-drill -exec ls {}/member/wal \\;'
   expect(await sh(host, find, folder, name)).toContain('.wal')
 })
+
+test('hang-machine lets the spare replace the leader, although two drills have just cost a member', async () => {
+  const [leader] = await leaderFirst((await untilWhole()).masters)
+
+  expect(await passes('hang-machine', '--on=leader')).toBe(leader.name)
+
+  expect((await untilWhole()).spare).toBe(leader)
+})
+
+test.each(['hang-etcd', 'kill-apiserver', 'hang-apiserver'])('%s', (name) => passes(name))
 
 test('an expired certificate is renewed', () => passes('expired-certificate'))
 

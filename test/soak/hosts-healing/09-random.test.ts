@@ -25,7 +25,7 @@ const farm = healingBed()
 const { bed } = farm
 const faults = hostFaults(bed)
 const seed = Number(process.env.HEALING_SEED ?? Date.now() % 1e6)
-const durationMs = 60_000 * Number(process.env.HEALING_MINUTES ?? 8)
+const durationMs = 60_000 * Number(process.env.HEALING_MINUTES ?? 30)
 const hosts = { masters: [...'abc'], spares: ['d'], workers: [] }
 /** `after` is half as long here as in the simulation. */
 const speed = 2

@@ -9,7 +9,7 @@ import { storiesIn } from '../../control-plane/kubeadm/healing/story.ts'
 const folder = join(import.meta.dirname, '../../control-plane/kubeadm/healing')
 const stories = storiesIn(join(folder, 'testdata/mutants.txt'))
 const firstSeed = Number(process.env.HEALING_SEED ?? Date.now() % 1e9)
-const histories = Number(process.env.HEALING_RUNS ?? 2_000)
+const histories = Number(process.env.HEALING_RUNS ?? 20_000)
 
 const start = (program: string, ...words: unknown[]) =>
   execa(process.execPath, [join(folder, program), ...words.map(String)], { reject: false })

@@ -1,12 +1,15 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { kubernetes } from '../../../src/base/constants.ts'
+import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
 import { kubectl, sh, stateOf } from '../../e2e/support/administrator.ts'
 import { nodes, type Target, targetIn } from '../../e2e/support/client.ts'
 import { convertTo, hostBed } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { makeOlder, olderVersion } from '../../e2e/support/older-version.ts'
 import { untilMasters } from '../../e2e/support/pool.ts'
-import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
+import { restartHost, type TestHost } from '../../e2e/support/ssh-hosts.ts'
 import {
   type Mirror,
   proxiedRequests,
@@ -17,8 +20,9 @@ import {
   withoutTar,
 } from '../../e2e/support/unfriendly.ts'
 import { eventually } from '../../e2e/support/wait.ts'
+import { startWriter } from '../../e2e/support/writer.ts'
 
-const bed = hostBed('abc', 'unfriendly')
+const bed = hostBed('abcd', 'unfriendly')
 const { host, run, start } = bed
 const validate = ['validate', 'cluster', 'shop', '--quick']
 let client: Target
@@ -26,7 +30,7 @@ let mirror: Mirror
 let env: Record<string, string>
 
 beforeAll(async () => {
-  await Promise.all([withFirewalld([...'ac'].map(host)), withFirewalld([host('b')], [], 'worker')])
+  await Promise.all([withFirewalld([...'acd'].map(host)), withFirewalld([host('b')], [], 'worker')])
   env = await withLoginProxy(bed.hosts)
   await withNoexec(bed.hosts)
   await withoutTar(bed.hosts)
@@ -43,7 +47,7 @@ beforeAll(async () => {
 
 test('convert reports every obstacle before it changes anything, and its remedies work', async () => {
   await sh(host('a'), 'mv /usr/sbin/nft /root')
-  await sh(host('c'), 'mount --rbind /opt /opt; mount -o remount,bind,noexec /opt')
+  await sh(host('d'), 'mount --rbind /opt /opt; mount -o remount,bind,noexec /opt')
   const before = await stateOf(host('a'), bed.hosts)
 
   const { code, said } = await start(convertTo('abc'))
@@ -52,35 +56,16 @@ test('convert reports every obstacle before it changes anything, and its remedie
   expect(code).toBe(2)
   expect(await stateOf(host('a'), bed.hosts)).toEqual(before)
   expect(said).toContain('host-a is missing nft')
-  expect(said).toContain('host-c cannot run binaries')
+  expect(said).toContain('host-d cannot run binaries')
   expect(said).toMatch(/kubectl .* host-a .* \/etc\/environment/)
   expect(said).toContain('kube-proxy would use its proxy')
 
   await sh(host('a'), 'mv /root/nft /usr/sbin')
-  await sh(host('c'), 'mount -o remount,bind,exec /opt')
+  await sh(host('d'), 'mount -o remount,bind,exec /opt')
   await sh(host('b'), /On host-b, run `(.*?)`/.exec(said)?.[1] ?? 'false')
   const kubeProxy = ['--namespace=kube-system', 'daemonset/kube-proxy']
   await kubectl(host('a'), 'set', 'env', ...kubeProxy, `NO_PROXY=${env['NO_PROXY']},api.shop.internal`)
   await kubectl(host('a'), 'rollout', 'status', ...kubeProxy)
-})
-
-test("an upgrade keeps the control plane's proxy, and sends nothing to it", async () => {
-  const versions = async () =>
-    new Set((await nodes(client)).map(({ status }) => status.nodeInfo.kubeletVersion))
-  await makeOlder(bed.hosts)
-  await untilMasters(client, [host('a')])
-  await eventually('a node is older', 60_000, async () =>
-    expect(await versions()).toContain(`v${olderVersion}`),
-  )
-
-  console.log(await run(['upgrade', 'cluster', 'shop', '--yes']))
-
-  expect(await versions()).toEqual(new Set([`v${kubernetes.defaultVersion}`]))
-  expect(await sh(host('a'), 'cat /etc/kubernetes/manifests/kube-apiserver.yaml')).toContain(
-    env['HTTPS_PROXY'],
-  )
-  await run([...validate, '--wait=2m'])
-  expect(await proxiedRequests(bed.hosts)).toEqual([])
 })
 
 test('one master becomes three, with images from the mirror', async () => {
@@ -107,4 +92,45 @@ test('validate notices a lost redirect, and the agent restores it', async () => 
     await eventually('the redirect is back', 30_000, () =>
       sh(host(letter), 'nft list table ip holdfast-api | grep -q tproxy'),
     )
+})
+
+test('a spare replaces a dead master, which returns as the spare', async () => {
+  const [{ cluster }] = JSON.parse(await run(['get', 'cluster', 'shop', '--output=json']))
+  const file = join(bed.computer, 'shop.yaml')
+  const repair = { after: '30s', boot: '30s' }
+  await writeFile(file, JSON.stringify({ ...cluster, spec: { ...cluster.spec, repair } }))
+  await run(['replace', '-f', file])
+  await run(['host', 'convert', 'shop', '--spares=host-d', '--yes'])
+  const writer = await startWriter(client, 10_000)
+
+  await killMachine(bed.home, host('c').machine)
+  await untilMasters(client, [...'abd'].map(host))
+
+  expect((await writer.stop()).lost).toEqual([])
+  await restartHost(bed.home, host('c'))
+  const isSpare = async () =>
+    expect((await start(validate)).said).toMatch(/Self-healing is ready +yes +spare: host-c/)
+  await eventually('host-c is the spare', 240_000, isSpare, 5_000)
+})
+
+test("an upgrade keeps the control plane's proxy, and sends nothing to it", {
+  timeout: 1_200_000,
+}, async () => {
+  const versions = async () =>
+    new Set((await nodes(client)).map(({ status }) => status.nodeInfo.kubeletVersion))
+  await makeOlder(bed.hosts)
+  await untilMasters(client, [...'abd'].map(host))
+  await eventually('a node is older', 60_000, async () =>
+    expect(await versions()).toContain(`v${olderVersion}`),
+  )
+
+  console.log(await run(['upgrade', 'cluster', 'shop', '--yes']))
+
+  expect(await versions()).toEqual(new Set([`v${kubernetes.defaultVersion}`]))
+  for (const letter of 'abd')
+    expect(await sh(host(letter), 'cat /etc/kubernetes/manifests/kube-apiserver.yaml')).toContain(
+      env['HTTPS_PROXY'],
+    )
+  await run([...validate, '--wait=2m'])
+  expect(await proxiedRequests(bed.hosts)).toEqual([])
 })

@@ -110,23 +110,26 @@ test('closed ports and other files are refused, and nothing changes', async () =
   await sh(host('c'), 'rm -r /etc/policy')
 })
 
-test("the endpoint is a node's name; the conversion is killed and undone", async () => {
-  const before = await state()
-  const expectNoOutage = await watchForOutage(old)
+test.each(['use-endpoint', 'replicating data to host-c'])(
+  "the endpoint is a node's name; a conversion that was killed at %s is undone",
+  async (text) => {
+    const before = await state()
+    const expectNoOutage = await watchForOutage(old)
 
-  await bed.killAt(convert, 'replicating data to host-c')
+    await bed.killAt(convert, text)
 
-  expect(await onAll('getent hosts nfs host-a')).toEqual(
-    bed.hosts.map(() => expect.stringContaining(host('a').address)),
-  )
+    expect(await onAll('getent hosts nfs host-a')).toEqual(
+      bed.hosts.map(() => expect.stringContaining(host('a').address)),
+    )
 
-  await run(undo)
+    await run(undo)
 
-  await expectNoOutage()
-  expect(await state()).toEqual(before)
-  await expectReporting(old)
-  expect(await start(undo)).toMatchObject({ code: 2 })
-})
+    await expectNoOutage()
+    expect(await state()).toEqual(before)
+    await expectReporting(old)
+    expect(await start(undo)).toMatchObject({ code: 2 })
+  },
+)
 
 test('the endpoint is a name with another port, the certificate has later names, and anonymous requests are off', async () => {
   const lb = 'lb.example.com'
