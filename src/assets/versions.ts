@@ -49,10 +49,10 @@ export const helmVersion = '4.3.3'
 
 /** The agent's Node version, which matches the npm packages in package.json, and the checksums of its binaries. */
 export const machineNode = {
-  version: '24.21.0',
+  version: '24.24.1',
   sha256: {
-    amd64: '7fde7b8afa198da66257f42ee2001d874c7355631e6d1579a5fb5ef1f246df4c',
-    arm64: '0f8949d1028f6d61506b2d5bc57e7e6fe893d7b1997509b7847294fc9c616584',
+    amd64: '425e9fdef49930e27a0c0d03db918fe2d309a452333070ab9e5bcde3cb484e8d',
+    arm64: '4f6be88426094062daf101864398c6e76ab3dc83208f358a91d031ae0af5be58',
   },
 } as const
 
