@@ -1,8 +1,9 @@
-import { readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, expect, test } from 'vitest'
 import { localHost } from '../../../src/base/exec/local.ts'
+import { fleetsFolder, writeFleetNetwork } from '../../../src/clouds/local/records/fleets.ts'
 import { localPaths } from '../../../src/clouds/local/records/records.ts'
 import { holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { cloud, inside, machinesOf } from '../../e2e/support/machines.ts'
@@ -17,6 +18,7 @@ let receiver: Receiver
 
 afterAll(async () => {
   receiver?.stop()
+  rmSync(join(fleetsFolder(home()), 'receiver'), { recursive: true, force: true })
   await holdfast(['delete', 'cluster', smallName, '--yes', '--delete-data'])
 })
 
@@ -40,8 +42,14 @@ test('running masters take a webhook without being replaced', async () => {
   await mustRun(['replace', '-f', declare({ notifications: { webhook: { fromFile: urlFile } } })])
   const said = await mustRun(['update', 'cluster', smallName, '--yes'])
 
-  const input = `insert rule inet ${device} input ip daddr ${gateway} tcp dport ${receiver.port} accept\n`
-  await localHost().run(['nft', '-f', '-'], { input })
+  // The local cloud rewrites its firewall twice a minute, and leaves only a hub's peers open.
+  const peers = [{ member: 'receiver', address: gateway, port: receiver.port }]
+  await writeFleetNetwork(home(), 'receiver', { hub: smallName, peers, doors: [] })
+  await eventually('the port is open', 60_000, async () =>
+    expect((await localHost().run(['nft', 'list', 'table', 'inet', device])).stdout).toContain(
+      `dport ${receiver.port}`,
+    ),
+  )
   await mustRun(['notifications', 'test', smallName, '--all-masters'])
   expect(
     receiver
