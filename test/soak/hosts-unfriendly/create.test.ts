@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { sh } from '../../e2e/support/administrator.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
 import { makeBare } from '../../e2e/support/plain-host.ts'
+import { restartHost } from '../../e2e/support/ssh-hosts.ts'
 import {
   proxiedRequests,
   withFirewalld,
@@ -17,6 +18,8 @@ test('a cluster is created behind a proxy, with a worker that has neither Kubern
   await host('b').host.run(['sh', '-c', makeBare])
   await withFirewalld(bed.hosts, ['4789/udp'])
   for (const trait of [withLoginProxy, withNoexec, withoutTar]) await trait(bed.hosts)
+  // A /var that was mounted after the boot would look as if it were mounted by hand.
+  await restartHost(bed.home, host('a'))
   const spec = {
     hosts: bed.hosts.map(({ name, ssh }, at) => ({ name, role: at === 0 ? 'master' : 'node', ...ssh })),
     networking: { podCidr: '10.244.0.0/16' },
