@@ -48,21 +48,9 @@ const soloFiles: string[] = [
   'test/soak/hosts-diagnose/{generated,reported}.test.ts',
 ]
 
-/** They expect that no request fails. Next to two other files, apiservers starve and fail their health checks. */
-const pairedFiles: string[] = [
-  'test/soak/{fleet-changes,hosts-clients,hosts-reboot,hosts-release,keys,keys-hosts,settings-hosts}/*.test.ts',
-  'test/soak/compatibility/*-hosts.test.ts',
-  'test/soak/hosts/{oldest,shapes}.test.ts',
-  'test/soak/hosts-protect/protect.test.ts',
-  'test/soak/settings/settings.test.ts',
-]
-
-/** How many files may run at once while this one does. */
-export function mostLanesOf(path: string): number {
-  const isIn = (patterns: string[]): boolean => patterns.some((pattern) => matchesGlob(path, pattern))
-  if (isIn(soloFiles)) return 1
-  return isIn(pairedFiles) ? 2 : 3
-}
+/** How many files may run at once while this one does. Next to two other files, apiservers starve. */
+export const mostLanesOf = (path: string): number =>
+  soloFiles.some((pattern) => matchesGlob(path, pattern)) ? 1 : 2
 
 export const minutesOf = (area: string): number => listed[area]?.minutes ?? 30
 
