@@ -46,14 +46,14 @@ export async function changeMachine(
   if (action !== 'stop') return changeTogether(targets, action, change)
   const pods = wanted.filter((name) => !isUnit(name))
   const units = wanted.filter(isUnit)
-  if (pods.length > 0 && !own.some(({ component, ready }) => component === 'containerd' && ready)) {
-    throw new HoldfastError(
-      'component-not-changed',
-      `Cannot stop containers on ${machine} because containerd is down`,
-      {
-        remedy: `Run \`holdfast component start containerd --on ${machine}\` first.`,
-      },
-    )
+  const runtime = own.find(({ component }) => component === 'containerd')
+  if (pods.length > 0 && !runtime?.ready) {
+    const [reason, remedy] =
+      runtime?.state === 'unknown'
+        ? [`it did not respond: ${runtime.why}`, 'Check that it is up and not overloaded, and try again.']
+        : ['containerd is down', `Run \`holdfast component start containerd --on ${machine}\` first.`]
+    const message = `Cannot stop containers on ${machine} because ${reason}`
+    throw new HoldfastError('component-not-changed', message, { remedy })
   }
   // Containers stop before the services that run them.
   const ended = pods.length > 0 ? await changeTogether(targets, action, { ...change, wanted: pods }) : []
