@@ -8,6 +8,7 @@ import { nodes, type Target, targetIn } from '../../e2e/support/client.ts'
 import { convertTo, hostBed } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { makeOlder, olderVersion } from '../../e2e/support/older-version.ts'
+import { runAt } from '../../e2e/support/operator.ts'
 import { untilMasters } from '../../e2e/support/pool.ts'
 import { restartHost, type TestHost } from '../../e2e/support/ssh-hosts.ts'
 import {
@@ -124,8 +125,11 @@ test("an upgrade keeps the control plane's proxy, and sends nothing to it", {
     expect(await versions()).toContain(`v${olderVersion}`),
   )
 
-  console.log(await run(['upgrade', 'cluster', 'shop', '--yes']))
+  const { code, said } = await runAt(bed.computer, ['upgrade', 'cluster', 'shop', '--yes'], {
+    timeoutMs: 900_000,
+  })
 
+  expect(code, said).toBe(0)
   expect(await versions()).toEqual(new Set([`v${kubernetes.defaultVersion}`]))
   for (const letter of 'abd')
     expect(await sh(host(letter), 'cat /etc/kubernetes/manifests/kube-apiserver.yaml')).toContain(
