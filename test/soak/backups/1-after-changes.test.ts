@@ -1,4 +1,4 @@
-import { renameSync } from 'node:fs'
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
@@ -38,7 +38,8 @@ beforeAll(async () => {
   await mustRun(['certs', 'rotate-secrets-key', clusterName, '--yes'], limitMs)
   target = targetOf(clusterName)
   await write(target, 'after')
-  renameSync(join(homeFolder, 'backup.key'), savedKey)
+  await mustRun(['export', 'backup-key', clusterName, '--file', savedKey])
+  rmSync(join(homeFolder, 'backup.key'))
 })
 
 test('a backup from before a new encryption key is refused without the backup key', async () => {

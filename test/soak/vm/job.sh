@@ -53,6 +53,7 @@ scopes master >/share/second-scope
 scopes balancer >/share/balancer-scope
 say replaced
 
-sudo ./holdfast delete cluster try --yes
+# The new apiserver may not be up yet, so the machine cannot be checked for data.
+sudo ./holdfast delete cluster try --yes --delete-data
 { scopes master; scopes balancer; machine || :; pgrep -x etcd || :; sudo losetup --list --noheadings; ip -oneline link | grep hf- || :; } >/share/left
 say deleted | tee /share/done
