@@ -55,9 +55,9 @@ describe.skipIf(whyNoMoto()).each([1, 2, 3])('%i workers in three zones', { time
     test('return to the volume after scaling up, down, and to zero', async () => {
       for (const other of [3, 0]) {
         await workers.edit({ size: other })
-        const { losses } = await workers.apply()
+        const { disruptions } = await workers.apply()
         expect(new Set(await workers.zones()).size).toBe(other)
-        expect(JSON.stringify(losses).includes('shop/data')).toBe(other === 0)
+        expect(JSON.stringify(disruptions).includes('shop/data')).toBe(other === 0)
 
         await workers.edit({ size })
         await workers.apply()
@@ -68,9 +68,9 @@ describe.skipIf(whyNoMoto()).each([1, 2, 3])('%i workers in three zones', { time
     test('leave a zone that is removed from their group, and the plan names its volume', async () => {
       await workers.edit({ zones: account.zones.filter((zone) => !zones.includes(zone)) })
 
-      const { losses } = await workers.apply()
+      const { disruptions } = await workers.apply()
 
-      expect(JSON.stringify(losses)).toContain(`shop/data-${zones}`)
+      expect(JSON.stringify(disruptions)).toContain(`shop/data-${zones}`)
       expect(await workers.zones()).not.toEqual(zones)
     })
 

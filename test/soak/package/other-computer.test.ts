@@ -37,8 +37,8 @@ test('an operator without root, /proc and GNU’s programs makes a cluster on ho
   const { address, identityFile = '' } = hosts[0]?.ssh ?? {}
   const key = computer.give('key', readFileSync(identityFile, 'utf8'))
 
-  await run('host', 'adopt', `admin@${address}`, '--identity', key, '--accept-new-host-keys')
-  await run('host', 'convert', '--masters', 'host-a,host-b,host-c', '--yes')
+  await run('host adopt', `admin@${address}`, '--identity', key, '--accept-new-host-keys')
+  await run('host convert', '--masters', 'host-a,host-b,host-c', '--yes')
   await run('export backup-key')
   await run('validate cluster', '--wait', '2m')
   await run('export kubeconfig')
