@@ -80,7 +80,8 @@ test('new masters write an audit log, the first cannot found etcd, and all of th
 
   await expectNoOutage()
   expect(await stateOf(host('a'), bed.hosts)).toEqual(before)
-  await sh(host('c'), '[ -s "$1" ]', auditLog)
+  // A former master keeps its log only in encrypted form.
+  await sh(host('c'), '[ -s "$1.zst.age" ]; [ ! -s "$1" ]', auditLog)
 })
 
 test('a single master gets the guard too', async () => {
@@ -135,7 +136,8 @@ test("pods that use the endpoint's name follow a retirement and a new load balan
   await run([...convertTo('b'), `--balancer=vip=${bed.address(100)}`])
 
   expect(await podsOf('network')).toEqual(pods)
-  await sh(host('c'), '[ -s "$1" ]', auditLog)
+  // The log of its second time as a master has a timestamp in its name.
+  await sh(host('c'), '[ -s "$1".[0-9]*.zst.age ]; [ ! -s "$1" ]', auditLog)
   for (const letter of 'ac') {
     const script = 'cat "$(dirname "$(grep -lsz "=$1" /proc/[0-9]*/environ | head -1)")/root/etc/hosts"'
     expect(addressIn(await sh(host(letter), script, endpoint), endpoint)).toBe(bed.address(100))

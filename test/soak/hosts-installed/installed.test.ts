@@ -142,7 +142,9 @@ test('an upgrade changes the image of kube-proxy, and keeps edits', async () => 
     expect((await system('get', 'nodes')).split(`v${olderVersion}`)).toHaveLength(3),
   )
 
-  expect(await run(['upgrade', 'cluster', 'farm', '--yes'])).not.toContain('discards your changes')
+  expect(await run(['upgrade', 'cluster', 'farm', '--yes'])).not.toContain(
+    'keeps the image that you have set',
+  )
 
   const containerOf = async (workload: string) => (await read(workload)).spec.template.spec.containers[0]
   const resources = { requests: { cpu: '7m' } }

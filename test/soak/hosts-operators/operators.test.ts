@@ -337,7 +337,7 @@ test('a new workstation repairs the only copy of the spec', async () => {
   expect(tryParseRevision(await sh(host('a'), `cat ${specFile}`), '').destination).toContain(url)
 })
 
-test('a release shows its plan, and a script needs no flag', async () => {
+test('a release shows its plan, and --yes applies it', async () => {
   expect((await second.run(['host', 'release', 'shop', '--dry-run'])).out).toContain(url)
   await sh(host('a'), `test -e ${specFile}`)
 

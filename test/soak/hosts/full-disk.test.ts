@@ -44,7 +44,13 @@ test('a master whose disk is full of backups thins them out, says so, and takes 
     await sleep(1_000)
   }
   const freeBytes = Number(await sh(master, 'df --output=avail -B1 "$1" | tail -n 1', backupsFolder))
-  await master.host.run(['fallocate', `--length=${freeBytes - 10e6}`, `${backupsFolder}/other`])
+  // Backups leave an eighth of a small disk free.
+  const reservedBytes = 8 * 2 ** 20
+  await master.host.run([
+    'fallocate',
+    `--length=${freeBytes - reservedBytes - 10e6}`,
+    `${backupsFolder}/other`,
+  ])
 
   await sh(master, 'systemctl start holdfast-agent')
 
