@@ -51,6 +51,8 @@ export interface PoolHost {
   report?: HostReport | undefined
   /** That report is at most seconds old. */
   isReporting: boolean
+  /** Its next report is not due yet. */
+  isFresh?: boolean
 }
 
 /** One agent's view of the masters and spares, read through a member that has quorum. */

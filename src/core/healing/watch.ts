@@ -32,8 +32,6 @@ export interface PoolWatch {
 export const noticeMs = 15_000
 /** The time that a member gets after a pause, because the operator may have only just started it. */
 const graceMs = 60_000
-/** Longer than the last report of a host that has died counts as current. */
-const outlivedMs = 30_000
 
 const noClock: Clock = { brokenMs: 0, countedMs: 0, healthyMs: 0, stage: '', stageMs: 0 }
 
@@ -51,8 +49,8 @@ interface Tick {
  * Advances the timers by one observation. A pause freezes them instead of resetting them, because otherwise frequent
  * commands could postpone a failover forever.
  *
- * A voter that another agent keeps reporting healthy has not failed, so its timer stays at zero until those reports end.
- * A shorter dispute counts at first, because the report may be a dead host's last. It is deducted if the voter responds.
+ * A voter that an agent reports healthy may not have failed. That time counts at first, because the report may be a dead
+ * host's last. It is deducted once the voter responds, or a fresh report says the same.
  */
 export function advancePool(
   before: PoolWatch | undefined,
@@ -64,16 +62,16 @@ export function advancePool(
   const isHeld = isPaused || isBooting || whyHeld(pool) !== undefined
   const lengthen = (lengthsMs: PoolWatch['outagesMs'] | undefined, hosts: PoolHost[]): Map<string, number> =>
     new Map(hosts.map(({ name }) => [name, (lengthsMs?.get(name) ?? -elapsedMs) + elapsedMs]))
-  const isDisputed = ({ name }: PoolHost): boolean =>
-    votersIn(pool).some((voter) => currentReport(voter)?.reaches.includes(name))
-  const disputesMs = lengthen(known?.disputesMs, downIn(pool).filter(isDisputed))
+  const witnessesOf = ({ name }: PoolHost): PoolHost[] =>
+    votersIn(pool).filter((voter) => currentReport(voter)?.reaches.includes(name))
+  const disputed = downIn(pool).filter((host) => witnessesOf(host).length > 0)
   const advance = (host: PoolHost): Clock => {
     const { name, member } = host
     const [last, votes] = [known?.clocks.get(name), isVoter(host)]
     const isBroken = member ? !votes || !member.serves : whyUnready(pool, host) !== undefined
     const clock = advanceClock(last, isBroken, `${member?.id} ${votes}`, elapsedMs)
-    if ((disputesMs.get(name) ?? 0) >= outlivedMs) return { ...clock, countedMs: 0 }
-    const disprovedMs = isBroken ? undefined : known?.disputesMs.get(name)
+    const isWorking = !isBroken || witnessesOf(host).some(({ isFresh }) => isFresh)
+    const disprovedMs = isWorking ? known?.disputesMs.get(name) : undefined
     if (disprovedMs !== undefined)
       return {
         ...clock,
@@ -89,7 +87,7 @@ export function advancePool(
   return {
     clocks: new Map(pool.hosts.map((host) => [host.name, advance(host)])),
     outagesMs: lengthen(known?.outagesMs, downIn(pool)),
-    disputesMs,
+    disputesMs: lengthen(known?.disputesMs, disputed),
     foreignChange: advanceClock(known?.foreignChange, isChanged, members, elapsedMs),
     betterLeader: advanceClock(known?.betterLeader, better !== '', better, elapsedMs),
   }

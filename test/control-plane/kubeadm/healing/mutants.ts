@@ -276,8 +276,8 @@ export const mutants: Record<string, Mutant> = {
   ),
   'the timer stands while an agent reports the master healthy': without(
     core('watch'),
-    '>= outlivedMs',
-    '< 0',
+    '=> isFresh',
+    '=> false',
     'dies refuses',
     /spares/,
   ),

@@ -109,7 +109,7 @@ export function poolObserver(
   function reportOf(
     host: string,
     { items, isFailingOver }: ReadCluster,
-  ): Pick<PoolHost, 'report' | 'isReporting'> {
+  ): Pick<PoolHost, 'report' | 'isReporting' | 'isFresh'> {
     const { value = '', modRevision = 0 } = items.get(reportKey(host)) ?? {}
     let last = seen.get(host)
     if (last?.modRevision !== modRevision) {
@@ -117,9 +117,10 @@ export function poolObserver(
       last = { modRevision, value, atMs: last ? nowMs() : Number.NEGATIVE_INFINITY, report }
       seen.set(host, last)
     }
+    const ageMs = nowMs() - last.atMs
     // No host can write a newer report to a full etcd, and a failover must still finish.
-    const isRecent = nowMs() - last.atMs < 4 * reportEveryMs || (isFull && isFailingOver)
-    return { report: last.report, isReporting: !!last.report && isRecent }
+    const isRecent = ageMs < 4 * reportEveryMs || (isFull && isFailingOver)
+    return { report: last.report, isReporting: !!last.report && isRecent, isFresh: ageMs < reportEveryMs }
   }
 
   async function write(client: PoolEtcd, report: HostReport): Promise<void> {
