@@ -22,7 +22,7 @@ const [
 ] = await Promise.all([load('cache'), load('catalog'), load('recipe'), load('resolve'), load('versions')])
 
 /** Made without Go, in a minute or two. */
-const quick = ['machine-root', 'pause']
+const quick = ['machine-root', 'pause', 'node']
 
 let listed: Promise<{ name: string; path?: string }[]> | undefined
 
