@@ -61,7 +61,7 @@ export function decideRemoval(situation: PoolSituation): Healing {
  */
 function verdictOn(situation: PoolSituation, host: PoolHost): Verdict {
   const { self, afterMs, isBooting } = situation
-  const { brokenMs, countedMs } = clockOf(situation, host)
+  const { brokenMs, countedMs, stageMs } = clockOf(situation, host)
   const serving = servingIn(situation)
   const hold = whyHeld(situation)
   if (hold) return { leave: hold }
@@ -71,7 +71,9 @@ function verdictOn(situation: PoolSituation, host: PoolHost): Verdict {
   // An administrator who has just added a member empties its data directory before starting it.
   if (hasLostData(host) && host.member?.isAwaited)
     return countedMs < afterMs ? { inMs: afterMs - countedMs } : {}
-  if (hasLostData(host)) return brokenMs < noticeMs ? { inMs: noticeMs - brokenMs } : {}
+  // When that member starts, its host's last report still says that it has no data.
+  const emptyMs = Math.min(brokenMs, stageMs)
+  if (hasLostData(host)) return emptyMs < noticeMs ? { inMs: noticeMs - emptyMs } : {}
   // Only the leader's own connection may be broken.
   if (reportsHealthy(host)) return { leave: 'its own agent reports it healthy' }
   for (const other of serving.filter(({ name }) => name !== self)) {

@@ -69,7 +69,7 @@ export function advancePool(
     const { name, member } = host
     const [last, votes] = [known?.clocks.get(name), isVoter(host)]
     const isBroken = member ? !votes || !member.serves : whyUnready(pool, host) !== undefined
-    const clock = advanceClock(last, isBroken, `${member?.id} ${votes}`, elapsedMs)
+    const clock = advanceClock(last, isBroken, `${member?.id} ${votes} ${member?.isAwaited}`, elapsedMs)
     const isWorking = !isBroken || witnessesOf(host).some(({ isFresh }) => isFresh)
     const disprovedMs = isWorking ? known?.disputesMs.get(name) : undefined
     if (disprovedMs !== undefined)
