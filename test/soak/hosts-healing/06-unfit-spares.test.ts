@@ -95,14 +95,13 @@ test('a learner that stalls and dies is removed, and the former master takes the
   const [leader, dead] = await leaderFirst(masters)
   const members = () => withEtcdctl(leader, 'etcdctl member list')
   // No test of a spare finds this.
-  const key = '/etc/kubernetes/pki/etcd/peer.key'
-  await sh(spare, 'mv "$1" /root/peer.key; sync', key)
+  const stall = 'for _ in $(seq 3000); do pkill -STOP -x etcd; sleep 0.1; done'
+  await sh(spare, 'systemd-run --unit=stall sh -c "$1"', stall)
 
   await apply(dead, 'dies')
   await eventually('it is a learner', 120_000, async () => expect(await members()).toContain(spare.address))
   await sleep(15_000)
   expect(Object.keys(await votersOf(leader))).toHaveLength(2)
-  await sh(spare, 'pkill -STOP -x kubelet; mv /root/peer.key "$1"; sync', key)
   await apply(spare, 'dies')
   await apply(dead, 'returns')
 
