@@ -1,5 +1,5 @@
 /** The part of docs/supported.md that says which tests have passed, and on which code. */
-import { type Freeze, hasPassedSince } from '../soak/freeze.ts'
+import { type Freeze, hasPassedSince, latestRun } from '../soak/freeze.ts'
 import { hours, type Ledger, passSeconds } from '../soak/ledger.ts'
 import { code, table } from './markdown.ts'
 
@@ -24,8 +24,7 @@ const subjects: readonly [subject: string, path: RegExp][] = [
  * @param paths all soak files
  */
 export function soakResults(paths: readonly string[], ledger: Ledger, freeze: Freeze | undefined): string {
-  const entries = paths.flatMap((path) => ledger[path] ?? []).sort((a, b) => b.at.localeCompare(a.at))
-  const last = entries.find((entry) => entry.freeze === freeze?.commit && !entry.uncommitted)
+  const last = freeze && latestRun(freeze, ledger)
   if (!freeze || !last) return '**No soak test file has run on the code of this version.**'
   const passed = paths.filter((path) => hasPassedSince(freeze, ledger, path))
   const onLatest = passed.filter((path) => ledger[path]?.sourceHash === last.sourceHash)

@@ -1,7 +1,7 @@
 /** What a release needs from the ledger. Everything here is pure. */
 import { firstOf } from '../../src/spec/nearest.ts'
 import { freezePath } from './inputs.ts'
-import { type Ledger, type SoakFile, statusOf } from './ledger.ts'
+import { type Entry, type Ledger, type SoakFile, statusOf } from './ledger.ts'
 
 /** The commit at which a release's complete pass began. Only fixes follow it. */
 export interface Freeze {
@@ -18,6 +18,12 @@ export function hasPassedSince(freeze: Freeze | undefined, ledger: Ledger, path:
     freeze !== undefined && entry?.result === 'passed' && !entry.uncommitted && entry.freeze === freeze.commit
   )
 }
+
+/** The published results call its source the released one. */
+export const latestRun = (freeze: Freeze, ledger: Ledger): Entry | undefined =>
+  Object.values(ledger)
+    .filter((entry) => entry.freeze === freeze.commit && !entry.uncommitted)
+    .sort((one, other) => other.at.localeCompare(one.at))[0]
 
 interface Candidate {
   version: string
@@ -60,12 +66,13 @@ export function releaseBlockers({ version, freeze, files, ledger, uncommitted }:
       ...changes,
       `The source has changed since the soak. List the areas that cover the change as fixedAreas in ${freezePath}, and run them.`,
     ]
+  const latest = latestRun(freeze, ledger)
   const due = beforeFixes
-    .filter(({ path, area }) => areas.includes(area) || ledger[path]?.failedOn)
+    .filter(({ path, area }) => areas.includes(area) || ledger[path]?.failedOn || ledger[path] === latest)
     .map(({ path }) => path)
   if (due.length === 0) return changes
   return [
     ...changes,
-    `These soak files have failed or cover a fix, so run them on today's source:${listed(due)}`,
+    `These soak files have failed, cover a fix or ran last, so run them on today's source:${listed(due)}`,
   ]
 }

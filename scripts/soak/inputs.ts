@@ -11,7 +11,9 @@ const common =
   /^(src|assets|scripts|test\/e2e\/support)\/|^(holdfast|\.npmrc|(package|tsconfig)[^/]*\.json|vitest\.config\.ts|test\/soak\/freeze\.json)$/
 /** What users run. Tests, docs and the scripts that only tests need are not part of it. */
 export const isSource = (path: string): boolean =>
-  /^(src|assets)\/|^(holdfast|package(-lock)?\.json|scripts\/(pack[^/]*\.ts|dist\.ts|executable\.sh))$/.test(path)
+  /^(src|assets)\/|^(holdfast|package(-lock)?\.json|scripts\/(pack[^/]*\.ts|dist\.ts|executable\.sh))$/.test(
+    path,
+  )
 
 /** Results, and the scripts that choose and record files, affect no result. */
 const ignored = /^(bench\/results\.json|docs\/supported\.md)$|^scripts\/soak[./]/

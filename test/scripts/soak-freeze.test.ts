@@ -45,6 +45,7 @@ describe('a release', () => {
     ['passed before the freeze', { ...pass, freeze: undefined }],
     ['passed for another freeze', { ...pass, freeze: 'former' }],
     ['failed first, and passed before the last fix', { ...pass, failedOn: ['at first'] }],
+    ['ran last, but on an older source', { ...pass, at: '2026-01-03' }],
     ['passed with uncommitted changes', { ...pass, uncommitted: true }],
   ])('names a file that %s', (_, entry) => {
     const found = blockers({ ledger: { ...complete, [vm]: entry } })
