@@ -54,7 +54,7 @@ export function archiveFormat(head: Buffer): string | undefined {
   return Object.entries(magicNumbers).find(([, magic]) => magic.test(head.toString('hex', 0, 4)))?.[0]
 }
 
-/** Node's decoders may end before their input does, without an error. */
+/** Node's decoders may end before their input does, without an error. Node 24.18 ends after one zstd frame. */
 async function* decoded(chunks: Chunks, format: string): Chunks {
   const decoder = format === 'gzip' ? createGunzip() : createZstdDecompress()
   let [packedBytes, withoutPadding] = [0, 0]
@@ -69,9 +69,7 @@ async function* decoded(chunks: Chunks, format: string): Chunks {
   // The reader gets any error from the last stream.
   yield* pipeline(counted(), decoder, () => {})
   if (decoder.bytesWritten >= withoutPadding) return
-  throw new Error(
-    format === 'gzip' ? 'it has data after its end' : 'it has several zstd frames. Unpack it first',
-  )
+  throw new Error('it has data after its end. Unpack it first')
 }
 
 export async function decompressed(chunks: Chunks, format: string): Promise<Chunks> {

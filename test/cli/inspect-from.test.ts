@@ -367,15 +367,18 @@ test("Sonobuoy's query log tells an empty list from one that was not read", asyn
   expect(await unseenWith({ ErrStatus: { code: 403 } })).toContain('pods')
 })
 
-test('two zstd frames are not taken for the whole dump', async () => {
-  const frames = [all, as('Pod', [pod('shop', 'more', 'w-a')])].map((one) =>
+test('the first of two zstd frames is not taken for the whole dump', async () => {
+  const frames = [all, as('Pod', [pod('shop', 'latter', 'w-a')])].map((one) =>
     zstdCompressSync(json(list(one))),
   )
 
-  const { code, said } = await inspect(Buffer.concat(frames), '--assume-complete')
+  const whole = await inspect(Buffer.concat(frames), '--assume-complete')
+  const cut = await inspect(Buffer.concat(frames).subarray(0, -9), '--assume-complete')
 
-  expect(code).not.toBe(0)
-  expect(said).toContain('several zstd frames')
+  expect(whole.said).toContain('latter')
+  expect(whole.code).toBe(0)
+  expect(cut.said).toContain('unexpected end')
+  expect(cut.code).not.toBe(0)
 })
 
 test('an entry that cannot be read does not hide the rest of its archive', async () => {

@@ -9,6 +9,7 @@ import { expect, test } from 'vitest'
 import { snapshotInFile } from '../../../src/features/snapshots/snapshot.ts'
 
 const data = randomBytes(200_000).toString('hex')
+const twoFrames = Buffer.concat([data.slice(0, 9000), data.slice(9000)].map((part) => zstdCompressSync(part)))
 
 /** To a pipe, Python writes the sizes after the data, as Go does. */
 function zip(...others: Buffer[]): Buffer {
@@ -47,6 +48,7 @@ test.each([
   ['zip with more entries', zip(randomBytes(500_000))],
   ['gzip', gzipSync(data)],
   ['zstd', zstdCompressSync(data)],
+  ['zstd with two frames', twoFrames],
 ])('%s is opened', async (_, content) => {
   expect((await opened(content)) === data).toBe(true)
 })
@@ -55,7 +57,8 @@ test.each([
   ['with age', 'age-encryption.org/v1\n'],
   ['SQLite', gzipSync('SQLite format 3\0')],
   ['tar archive', gzipSync(`${'\0'.repeat(257)}ustar`)],
-  ['several zstd frames', Buffer.concat([zstdCompressSync(data), zstdCompressSync(data)])],
+  ['data after its end', Buffer.concat([zstdCompressSync(data), Buffer.from('more')])],
+  ['cannot be decompressed', twoFrames.subarray(0, -9)],
   ['cannot be decompressed', zip().subarray(0, 9000)],
 ])('the refusal says "%s"', async (reason, content) => {
   await expect(opened(content)).rejects.toMatchObject({
