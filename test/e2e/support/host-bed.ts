@@ -7,6 +7,7 @@ import { makeFolder } from '../../../src/base/system/files.ts'
 import type { Home } from '../../../src/base/system/home.ts'
 import { initPid } from '../../../src/clouds/local/machine/machine.ts'
 import type { CheckResult } from '../../../src/control-plane/checks/check.ts'
+import { sh } from './administrator.ts'
 import { get, type KubeList, type Target } from './client.ts'
 import { isNearStall, watchDisk } from './disk.ts'
 import { followAt, type OnLine, runAt } from './operator.ts'
@@ -199,4 +200,11 @@ export async function expectReporting(target: Target): Promise<void> {
       items.filter(({ spec }) => Date.parse(spec.renewTime) < since).map(({ metadata }) => metadata.name),
     ).toEqual([])
   })
+}
+
+/** What `host reset` keeps on a former master: etcd's old data, and backups. */
+export async function expectOnlyDataLeft(host: TestHost): Promise<void> {
+  const others = '! -path "*/etcd-2*" ! -path "*/etcd-backups/*"'
+  expect(await sh(host, `find /etc/kubernetes /var/lib/holdfast -type f ${others} 2>/dev/null || :`)).toBe('')
+  await sh(host, 'ls -d /var/lib/holdfast/etcd-2*/member/wal')
 }

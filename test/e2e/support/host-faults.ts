@@ -161,12 +161,15 @@ export function hostFaults(bed: Bed) {
     'ends-restore': script('systemctl stop trial || :'),
   }
 
+  async function apply(line: string): Promise<void> {
+    const [letters, verb, ...words] = line.split(' ')
+    await Promise.all(named(letters).map((host) => faults[verb](host, words, named(letters))))
+  }
+
   return {
     has: (verb: string): boolean => verb in faults,
-    async apply(line: string): Promise<void> {
-      const [letters, verb, ...words] = line.split(' ')
-      await Promise.all(named(letters).map((host) => faults[verb](host, words, named(letters))))
-    },
+    apply,
+    applyTo: (host: TestHost, words: string) => apply(`${letterOf(host)} ${words}`),
   }
 }
 

@@ -2,7 +2,7 @@ import { beforeAll, expect, test } from 'vitest'
 import { addressIn } from '../../../src/control-plane/kubeadm/host/hosts-file.ts'
 import { editManifest, kubectl, sh, stateOf, untilRunning } from '../../e2e/support/administrator.ts'
 import { ensure, get, type Target, targetIn } from '../../e2e/support/client.ts'
-import { convertTo, hostBed, watchForOutage } from '../../e2e/support/host-bed.ts'
+import { convertTo, expectOnlyDataLeft, hostBed, watchForOutage } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
@@ -148,9 +148,5 @@ test("pods that use the endpoint's name follow a retirement and a new load balan
 test("a former master that is reset keeps only etcd's old data and backups", async () => {
   await run(['host', 'reset', 'host-a', '--yes'])
 
-  const others = '! -path "*/etcd-2*" ! -path "*/etcd-backups/*"'
-  expect(
-    await sh(host('a'), `find /etc/kubernetes /var/lib/holdfast -type f ${others} 2>/dev/null || :`),
-  ).toBe('')
-  await sh(host('a'), 'ls -d /var/lib/holdfast/etcd-2*/member/wal')
+  await expectOnlyDataLeft(host('a'))
 })

@@ -6,7 +6,7 @@ import { kubectl, sh, withEtcdctl } from '../../e2e/support/administrator.ts'
 import { call, get, type Target, targetIn } from '../../e2e/support/client.ts'
 import { lenient } from '../../e2e/support/drills.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
-import { convertTo, hostBed } from '../../e2e/support/host-bed.ts'
+import { convertTo, expectOnlyDataLeft, hostBed } from '../../e2e/support/host-bed.ts'
 import { expectMasterVerdict } from '../../e2e/support/inspector.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { followAt } from '../../e2e/support/operator.ts'
@@ -249,9 +249,5 @@ test('a dead master that a conversion replaced returns as a worker, and a reset 
 
   await run(['host', 'reset', 'host-e', '--yes'])
 
-  const others = '! -path "*/etcd-2*" ! -path "*/etcd-backups/*"'
-  expect(
-    await sh(host('e'), `find /etc/kubernetes /var/lib/holdfast -type f ${others} 2>/dev/null || :`),
-  ).toBe('')
-  await sh(host('e'), 'ls -d /var/lib/holdfast/etcd-2*')
+  await expectOnlyDataLeft(host('e'))
 })

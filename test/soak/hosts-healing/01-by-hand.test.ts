@@ -4,7 +4,7 @@ import { expect, test } from 'vitest'
 import { kubectl, sh } from '../../e2e/support/administrator.ts'
 import { ensure, get } from '../../e2e/support/client.ts'
 import { afterMs, healingBed } from '../../e2e/support/healing-bed.ts'
-import { hostFaults, letterOf } from '../../e2e/support/host-faults.ts'
+import { hostFaults } from '../../e2e/support/host-faults.ts'
 import { leaderFirst, leads, untilNoted, votersOf } from '../../e2e/support/pool.ts'
 import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
@@ -14,8 +14,7 @@ import { expectRefusal, restoreSnapshot, saveSnapshot, untilAlone } from './snap
 /** What administrators do to the masters of a cluster that heals, without Holdfast. */
 const farm = healingBed()
 const { bed, untilWhole, validated } = farm
-const faults = hostFaults(bed)
-const apply = (host: TestHost, words: string) => faults.apply(`${letterOf(host)} ${words}`)
+const { applyTo } = hostFaults(bed)
 const configMaps = '/api/v1/namespaces/default/configmaps'
 const update = ['update', 'cluster', 'farm', '--yes']
 
@@ -45,7 +44,7 @@ test('a snapshot that is tried on the spare stops no master', async () => {
   const before = await votersOf(masters[0])
   const writer = await startWriter(farm.client, 10_000)
 
-  await apply(spare, 'restores bumped')
+  await applyTo(spare, 'restores bumped')
   await untilNoted(masters, 'run different etcd clusters')
   await validated(/run different etcd clusters, so healing is on hold/)
 
@@ -53,14 +52,14 @@ test('a snapshot that is tried on the spare stops no master', async () => {
   for (const master of masters) expect(await votersOf(master)).toEqual(before)
   await sh(spare, 'systemctl is-active trial')
   expect((await writer.stop()).lost).toEqual([])
-  await apply(spare, 'ends-restore')
+  await applyTo(spare, 'ends-restore')
   await validated(/Self-healing is ready +yes +spare: host-d/)
 })
 
 test("a snapshot with the first master's own IDs does not become a second cluster", async () => {
   const { masters, spare } = await untilWhole()
   const [first, second] = masters
-  if (await leads(first)) await apply(second, 'leads')
+  if (await leads(first)) await applyTo(second, 'leads')
   const before = await votersOf(second)
   await saveSnapshot(first)
   await eventually('a write', 30_000, () => ensure(farm.client, configMaps, { metadata: { name: 'later' } }))
@@ -87,8 +86,8 @@ test('an update does not spread a snapshot that was restored on the first master
   await untilNoted(others, 'run different etcd clusters')
   for (const other of others) expect(await votersOf(other)).toEqual(before)
   // The refusal's remedy. The spare must not be faster.
-  await apply(spare, 'agent-dies')
-  await apply(first, 'moves-manifest')
+  await applyTo(spare, 'agent-dies')
+  await applyTo(first, 'moves-manifest')
   await eventually('its etcd has ended', 60_000, () => sh(first, '! pgrep -x etcd'))
   await bed.run(update)
   expect(await untilWhole()).toEqual({ masters, spare })

@@ -11,8 +11,7 @@ import { startWriter } from '../../e2e/support/writer.ts'
 /** Failovers that meet a broken link or a stopped agent. Together, the tests leave host-d as the spare. */
 const farm = healingBed()
 const { bed, untilWhole } = farm
-const faults = hostFaults(bed)
-const apply = (host: TestHost, words: string) => faults.apply(`${letterOf(host)} ${words}`)
+const { applyTo } = hostFaults(bed)
 
 const addVoter = (via: TestHost, { name, address }: TestHost) =>
   eventually('etcd accepts the member', 60_000, () =>
@@ -31,7 +30,7 @@ const untilRemoved = (via: TestHost, { name }: TestHost) =>
 async function duringFailover(fault: (leader: TestHost, other: TestHost) => Promise<unknown>) {
   const { masters, spare } = await untilWhole()
   const [leader, other, failed] = await leaderFirst(masters)
-  await apply(failed, 'dies')
+  await applyTo(failed, 'dies')
   await untilRemoved(leader, failed)
   await fault(leader, other)
   expect(Object.keys(await votersOf(leader))).toHaveLength(2)
@@ -42,13 +41,13 @@ test("a failover finishes while the leader's agent cannot reach the only other v
   const writer = await startWriter(farm.client, 10_000)
 
   const { leader, other, failed, spare } = await duringFailover((from, to) =>
-    apply(from, `is-cut-from ${letterOf(to)} 2379`),
+    applyTo(from, `is-cut-from ${letterOf(to)} 2379`),
   )
 
   await untilMasters(farm.client, [leader, other, spare])
   expect((await writer.stop()).lost).toEqual([])
-  await apply(leader, 'is-connected')
-  await apply(failed, 'returns')
+  await applyTo(leader, 'is-connected')
+  await applyTo(failed, 'returns')
 })
 
 test('a former master that an administrator adds back as a voter starts', async () => {
@@ -63,26 +62,26 @@ test('a former master that an administrator adds back as a voter starts', async 
 test('a master that only its own agent could see gets its full time once it stops', async () => {
   const { masters, spare } = await untilWhole()
   const [leader, , hidden] = await leaderFirst(masters)
-  await apply(hidden, 'refuses 2379')
+  await applyTo(hidden, 'refuses 2379')
   await untilNoted([leader], 'its own agent reports it healthy')
   await sleep(afterMs)
 
   const stoppedMs = performance.now()
-  await apply(hidden, 'etcd-hangs')
+  await applyTo(hidden, 'etcd-hangs')
   await untilRemoved(leader, hidden)
 
   // The timer may have started with the last observation before that.
   expect(performance.now() - stoppedMs).toBeGreaterThan(afterMs - 5_000)
-  await apply(hidden, 'is-connected')
+  await applyTo(hidden, 'is-connected')
   expect((await untilWhole()).masters).toContain(spare)
 })
 
 test("another voter finishes a failover if the leader's agent stops", async () => {
-  const { leader, other, failed, spare } = await duringFailover((host) => apply(host, 'agent-dies'))
+  const { leader, other, failed, spare } = await duringFailover((host) => applyTo(host, 'agent-dies'))
 
   await untilMasters(farm.client, [leader, other, spare])
-  await apply(leader, 'agent-starts')
-  await apply(failed, 'returns')
+  await applyTo(leader, 'agent-starts')
+  await applyTo(failed, 'returns')
   await untilWhole()
   if (failed === bed.host('d')) return
   await addVoter(leader, failed)

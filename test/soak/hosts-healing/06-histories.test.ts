@@ -6,15 +6,13 @@ import { ensure } from '../../e2e/support/client.ts'
 import { afterMs, healingBed } from '../../e2e/support/healing-bed.ts'
 import { hostFaults, letterOf } from '../../e2e/support/host-faults.ts'
 import { leaderFirst, leads, untilMasters, votersOf } from '../../e2e/support/pool.ts'
-import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
 
 /** Histories in which an agent could make a cluster worse. */
 const farm = healingBed()
 const { bed, untilWhole, validated } = farm
-const faults = hostFaults(bed)
-const apply = (host: TestHost, words: string) => faults.apply(`${letterOf(host)} ${words}`)
+const { applyTo } = hostFaults(bed)
 
 beforeEach(() => farm.forgetFailures())
 
@@ -22,11 +20,11 @@ test("the spare stays one between an administrator's `member remove` and `member
   const { masters, spare } = await untilWhole()
   const [leader, replaced] = await leaderFirst(masters)
 
-  await apply(replaced, 'is-removed')
+  await applyTo(replaced, 'is-removed')
   await validated(/etcd has 2 of 3 voters, and healing removed none/)
   await sleep(afterMs)
   expect(await withEtcdctl(leader, 'etcdctl member list')).not.toContain(spare.address)
-  await apply(replaced, 'is-added')
+  await applyTo(replaced, 'is-added')
 
   expect(await untilWhole()).toEqual({ masters, spare })
 })
@@ -37,18 +35,18 @@ test('a leader with two broken links removes no master, and writes continue when
   const before = await votersOf(leader)
   const writer = await startWriter(farm.client, 10_000)
 
-  await apply(leader, `is-cut-from ${letterOf(cut)},${letterOf(spare)}`)
+  await applyTo(leader, `is-cut-from ${letterOf(cut)},${letterOf(spare)}`)
   await eventually('another master leads', 90_000, async () => expect(await leads(witness)).toBe(true))
   await sleep(afterMs + 15_000)
   expect(await votersOf(witness)).toEqual(before)
-  await apply(leader, 'dies')
+  await applyTo(leader, 'dies')
 
   await eventually('a write', 30_000, () =>
     ensure(farm.client, '/api/v1/namespaces/default/configmaps', {
       metadata: { name: 'without-the-leader' },
     }),
   )
-  await apply(leader, 'returns')
+  await applyTo(leader, 'returns')
   await untilWhole()
   expect((await writer.stop()).lost).toEqual([])
 })
@@ -75,13 +73,13 @@ test('a master that is reverted to old keys stays a spare until an update gives 
   // A rotation would take ten minutes, so the snapshot gets other keys instead.
   const old = generateKeyPairSync('rsa', { modulusLength: 2048 })
   const pki = '/root/old/etc/kubernetes/pki'
-  await apply(reverted, 'is-snapshotted')
+  await applyTo(reverted, 'is-snapshotted')
   await sh(reverted, 'mkdir -p "$1"', pki)
   await reverted.host.writeFile(`${pki}/sa.key`, old.privateKey.export({ type: 'pkcs1', format: 'pem' }))
   await reverted.host.writeFile(`${pki}/sa.pub`, old.publicKey.export({ type: 'spki', format: 'pem' }))
   await sh(reverted, 'cd /root/old; tar --append --file=/root/snapshot.tar etc/kubernetes/pki/sa.*')
 
-  await apply(reverted, 'is-reverted')
+  await applyTo(reverted, 'is-reverted')
 
   await eventually('the spare votes', 240_000, async () =>
     expect(await votersOf(spare)).toHaveProperty(spare.name),
@@ -106,12 +104,12 @@ test('an update repairs a member that lost its data while the agents cannot', as
   const { masters } = await untilWhole()
   const [leader, emptied] = await leaderFirst(masters)
   const before = await votersOf(leader)
-  for (const master of masters) await apply(master, 'agent-dies')
+  for (const master of masters) await applyTo(master, 'agent-dies')
 
-  await apply(emptied, 'loses-data')
+  await applyTo(emptied, 'loses-data')
   await bed.run(['update', 'cluster', 'farm', '--yes'])
 
   await untilMasters(farm.client, masters)
   expect((await votersOf(leader))[emptied.name]).not.toBe(before[emptied.name])
-  for (const master of masters) await apply(master, 'agent-starts')
+  for (const master of masters) await applyTo(master, 'agent-starts')
 })
