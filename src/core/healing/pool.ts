@@ -55,6 +55,11 @@ export interface PoolHost {
   isFresh?: boolean
 }
 
+/** A report is written at least this often. */
+export const reportEveryMs = 5_000
+/** It counts as current for this long. */
+export const reportLastsMs = 4 * reportEveryMs
+
 /** One agent's view of the masters and spares, read through a member that has quorum. */
 export interface Pool {
   hosts: readonly PoolHost[]

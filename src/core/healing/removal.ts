@@ -5,6 +5,7 @@ import {
   currentReport,
   downIn,
   type PoolHost,
+  reportLastsMs,
   reportsHealthy,
   servingIn,
   sparesIn,
@@ -72,8 +73,8 @@ function verdictOn(situation: PoolSituation, host: PoolHost): Verdict {
   if (hasLostData(host) && host.member?.isAwaited)
     return countedMs < afterMs ? { inMs: afterMs - countedMs } : {}
   // When that member starts, its host's last report still says that it has no data.
-  const emptyMs = Math.min(brokenMs, stageMs)
-  if (hasLostData(host)) return emptyMs < noticeMs ? { inMs: noticeMs - emptyMs } : {}
+  const unsureMs = Math.max(noticeMs - brokenMs, (host.isFresh ? noticeMs : reportLastsMs) - stageMs)
+  if (hasLostData(host)) return unsureMs > 0 ? { inMs: unsureMs } : {}
   // Only the leader's own connection may be broken.
   if (reportsHealthy(host)) return { leave: 'its own agent reports it healthy' }
   for (const other of serving.filter(({ name }) => name !== self)) {

@@ -50,7 +50,8 @@ interface Tick {
  * commands could postpone a failover forever.
  *
  * A voter that an agent reports healthy may not have failed. That time counts at first, because the report may be a dead
- * host's last. It is deducted once the voter responds, or a fresh report says the same.
+ * host's last. It is deducted once the voter responds, or a fresh report says the same. A dispute that outlasts a
+ * restart also clears the time of earlier outages.
  */
 export function advancePool(
   before: PoolWatch | undefined,
@@ -72,11 +73,10 @@ export function advancePool(
     const clock = advanceClock(last, isBroken, `${member?.id} ${votes} ${member?.isAwaited}`, elapsedMs)
     const isWorking = !isBroken || witnessesOf(host).some(({ isFresh }) => isFresh)
     const disprovedMs = isWorking ? known?.disputesMs.get(name) : undefined
-    if (disprovedMs !== undefined)
-      return {
-        ...clock,
-        countedMs: Math.max(0, Math.min(clock.countedMs, last?.countedMs ?? 0) - disprovedMs),
-      }
+    if (disprovedMs !== undefined) {
+      const earlierMs = Math.min(clock.countedMs, last?.countedMs ?? 0) - disprovedMs
+      return { ...clock, countedMs: disprovedMs < noticeMs ? Math.max(0, earlierMs) : 0 }
+    }
     if (!(votes ? isHeld : isPaused)) return clock
     const maxMs = votes ? Math.max(0, afterMs - graceMs) : Number.POSITIVE_INFINITY
     return { ...clock, countedMs: Math.min(clock.countedMs, last?.countedMs ?? 0, maxMs) }

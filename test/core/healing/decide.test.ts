@@ -84,7 +84,7 @@ test("an administrator's new member is not removed for a report of missing data 
     return decideHealing({ ...pool, ...watch, ...leader }).step?.do
   }
 
-  expect([stepAfter(60, true), stepAfter(10, false), stepAfter(10, false)]).toEqual([
+  expect([stepAfter(60, true), stepAfter(20, false), stepAfter(5, false)]).toEqual([
     undefined,
     undefined,
     'remove',

@@ -16,6 +16,8 @@ import {
   type Pool,
   type PoolHost,
   type PoolMember,
+  reportEveryMs,
+  reportLastsMs,
 } from '../../../../core/healing/pool.ts'
 import type { EtcdClient, EtcdMember, EtcdStatus } from '../../../../kube/etcd/client.ts'
 import { runningEtcd } from '../../../../kube/etcd/view.ts'
@@ -75,9 +77,6 @@ export type PoolObservation = { isStray: boolean } & (
   | { pool?: undefined; doubt: string | undefined }
 )
 
-/** A report is written at least this often, and counts as recent for four times as long. */
-const reportEveryMs = 5_000
-
 interface ReadCluster extends ServingCluster {
   members: EtcdMember[]
   client: PoolEtcd
@@ -119,7 +118,7 @@ export function poolObserver(
     }
     const ageMs = nowMs() - last.atMs
     // No host can write a newer report to a full etcd, and a failover must still finish.
-    const isRecent = ageMs < 4 * reportEveryMs || (isFull && isFailingOver)
+    const isRecent = ageMs < reportLastsMs || (isFull && isFailingOver)
     return { report: last.report, isReporting: !!last.report && isRecent, isFresh: ageMs < reportEveryMs }
   }
 
