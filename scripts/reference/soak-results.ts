@@ -32,7 +32,9 @@ export function soakResults(paths: readonly string[], ledger: Ledger, freeze: Fr
   const rows = subjects.flatMap((subject) => {
     const own = paths.filter((path) => subjects.find(([, pattern]) => pattern.test(path)) === subject)
     const among = (some: readonly string[]): number => own.filter((path) => some.includes(path)).length
-    const failed = own.filter((path) => ledger[path]?.result === 'failed').length
+    const failed = own.filter(
+      (path) => ledger[path]?.result === 'failed' && ledger[path].freeze === freeze.commit,
+    ).length
     const counts = [own.length, among(onLatest), among(passed) - among(onLatest)].map(String)
     return own.length > 0 ? [[subject[0], ...counts, failed > 0 ? `**${failed}**` : '0']] : []
   })
@@ -52,7 +54,7 @@ export function soakResults(paths: readonly string[], ledger: Ledger, freeze: Fr
     summary.filter(Boolean).join(' '),
     table(['Subject', 'Files', 'Passed on that source', 'Passed only before', 'Failed'], rows),
     failedFirst.length > 0 &&
-      `These files failed first, and passed after a fix to the product or the test: ${failedFirst.map((path) => code(nameOf(path))).join(', ')}.`,
+      `These files failed first, and passed after the product or the tests changed: ${failedFirst.map((path) => code(nameOf(path))).join(', ')}.`,
   ]
     .filter(Boolean)
     .join('\n\n')

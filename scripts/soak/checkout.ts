@@ -48,14 +48,17 @@ export function inputsIn(root: string): (test: string) => Inputs {
     const content = read(path)
     return content ? `${sha256Of(content)} ${path}\n` : ''
   })
-  const hashOf = (files: readonly string[]): string => sha256Of(files.map(line).join('')).slice(0, 16)
+  const hashOf = (files: readonly string[], salt = ''): string =>
+    sha256Of(salt + files.map(line).join('')).slice(0, 16)
+  // A new freeze makes every file due again. The list of fixes does not, or editing it would excuse a failure.
+  const frozenAt = readFreeze(root)?.commit
   const sourceHash = hashOf(paths.filter(isSource).sort())
   return (test) => {
     const inputs = inputsOf(test, paths, (path) => read(path)?.toString() ?? '')
     return {
       ...(inputs.some((path) => changed.has(path)) && { uncommitted: true }),
       sourceHash,
-      inputHash: hashOf(inputs),
+      inputHash: hashOf(inputs, frozenAt),
     }
   }
 }

@@ -9,6 +9,8 @@ export interface Freeze {
   commit: string
   /** The areas that cover the fixes since then. */
   fixedAreas?: string[]
+  /** The `sourceHash` for which that list was written. */
+  fixedSource?: string
 }
 
 /** Whether the file's last run passed, on committed code that contained this freeze. */
@@ -61,10 +63,11 @@ export function releaseBlockers({ version, freeze, files, ledger, uncommitted }:
   if (unknown.length > 0)
     return [...changes, `${freezePath} names areas that do not exist:${listed(unknown)}`]
   const beforeFixes = files.filter(({ path, sourceHash }) => ledger[path]?.sourceHash !== sourceHash)
-  if (beforeFixes.length > 0 && areas.length === 0)
+  const today = beforeFixes[0]?.sourceHash
+  if (today && (areas.length === 0 || freeze.fixedSource !== today))
     return [
       ...changes,
-      `The source has changed since the soak. List the areas that cover the change as fixedAreas in ${freezePath}, and run them.`,
+      `The source has changed since the soak. List the areas that cover the change as fixedAreas in ${freezePath}, set fixedSource to ${today}, and run them.`,
     ]
   const latest = latestRun(freeze, ledger)
   const due = beforeFixes

@@ -3,20 +3,17 @@ import { dirname, join } from 'node:path'
 export const ledgerPath = 'test/soak/ledger.json'
 export const freezePath = 'test/soak/freeze.json'
 
-/**
- * Every test starts the command line, which reaches nearly all of `src`, so imports cannot narrow these down. A new
- * freeze makes every file due again.
- */
+/** Every test starts the command line, which reaches nearly all of `src`, so imports cannot narrow these down. */
 const common =
-  /^(src|assets|scripts|test\/e2e\/support)\/|^(holdfast|\.npmrc|(package|tsconfig)[^/]*\.json|vitest\.config\.ts|test\/soak\/freeze\.json)$/
+  /^(src|assets|scripts|test\/e2e\/support)\/|^(holdfast|\.npmrc|(package|tsconfig)[^/]*\.json|vitest\.config\.ts)$/
 /** What users run. Tests, docs and the scripts that only tests need are not part of it. */
 export const isSource = (path: string): boolean =>
-  /^(src|assets)\/|^(holdfast|package(-lock)?\.json|scripts\/(pack[^/]*\.ts|dist\.ts|executable\.sh))$/.test(
+  /^(src|assets)\/|^(holdfast|(package|tsconfig)[^/]*\.json|scripts\/(pack[^/]*|dist\.ts|executable\.sh|start-bundle\.js))$/.test(
     path,
   )
 
-/** Results, and the scripts that choose and record files, affect no result. */
-const ignored = /^(bench\/results\.json|docs\/supported\.md)$|^scripts\/soak[./]/
+/** Results, and the scripts that choose, record and publish files, affect no result. */
+const ignored = /^(bench\/results\.json|docs\/supported\.md)$|^scripts\/(soak|reference)[./]/
 const guides = /^(docs\/(?!contributing\/)|examples\/)/
 const namesGuides = /['`/](docs|examples)['/]/
 
@@ -43,7 +40,7 @@ export function inputsOf(test: string, paths: readonly string[], read: (path: st
   const isSupport = (path: string): boolean =>
     !path.endsWith('.test.ts') && folders.some((folder) => path.startsWith(`${folder}/`))
   return paths
-    .filter((path) => path !== ledgerPath && !ignored.test(path))
+    .filter((path) => path !== ledgerPath && path !== freezePath && !ignored.test(path))
     .filter(
       (path) =>
         reached.has(path) || common.test(path) || isSupport(path) || (readsGuides && guides.test(path)),

@@ -30,7 +30,6 @@ const inputs = {
   'package-lock.json': '',
   'scripts/release.ts': '',
   'test/e2e/support/setup.ts': '',
-  'test/soak/freeze.json': '{}',
   [one]: "import { b } from '../b/support.ts'\n// See 'docs/local.md'.",
   'test/soak/a/module/go.mod': '',
   'test/soak/b/support.ts': "import '../../mutations.ts'",
@@ -43,9 +42,11 @@ const project = {
   '.gitignore': 'node_modules',
   'docs/local.md': '',
   'docs/contributing/development.md': '',
+  'scripts/reference/soak-results.ts': '',
   'scripts/soak/ledger.ts': '',
   'test/core/testdata/case.txt': '',
   'test/soak/a/two.test.ts': '',
+  'test/soak/freeze.json': '{}',
   'test/soak/ledger.json': '{}',
 }
 const inputsFor = (path: string): string[] => inputsOf(path, Object.keys(project), (name) => project[name])
@@ -110,6 +111,8 @@ test('a test that reads guides depends on them', () => {
 test.each<[string, (root: string) => void]>([
   ['an edit', (root) => write(root, { 'src/unrelated.ts': 'edited' })],
   ['a new file', (root) => write(root, { 'src/new/file.ts': '' })],
+  ['an edit of the packaged start script', (root) => write(root, { 'scripts/start-bundle.js': 'edited' })],
+  ["an edit of the compiler's settings", (root) => write(root, { 'tsconfig.package.json': '{}' })],
   ['a removal', (root) => git(root, 'rm --quiet src/unrelated.ts')],
 ])('%s changes the hash, and committing it does not', (_, change) => {
   const root = repository()
@@ -125,6 +128,18 @@ test.each<[string, (root: string) => void]>([
   expect(uncommitted).toBe(true)
   for (const line of ['add .', 'commit --quiet -m Change']) git(root, line)
   expect(inputsIn(root)(one)).toEqual({ inputHash, sourceHash })
+})
+
+test('a new freeze makes a file due again, but naming the areas of a fix does not', () => {
+  const root = repository()
+  const hashWith = (freeze: object): string => {
+    write(root, { 'test/soak/freeze.json': JSON.stringify(freeze) })
+    return inputsIn(root)(one).inputHash
+  }
+  const before = hashWith({ commit: 'first' })
+
+  expect(hashWith({ commit: 'first', fixedAreas: ['a'] })).toBe(before)
+  expect(hashWith({ commit: 'second' })).not.toBe(before)
 })
 
 test('a fix to a test is no change of the source', () => {

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { soakResults, withSoakResults } from '../../scripts/reference/soak-results.ts'
 import { releaseBlockers } from '../../scripts/soak/freeze.ts'
 
-const freeze = { version: '1.0.0', commit: 'frozen', fixedAreas: ['hosts-reboot'] }
+const freeze = { version: '1.0.0', commit: 'frozen', fixedAreas: ['hosts-reboot'], fixedSource: 'now' }
 const [vm, hosts] = ['test/soak/hosts-vm/one.test.ts', 'test/soak/hosts-reboot/two.test.ts']
 const files = [vm, hosts].map((path) => ({
   path,
@@ -59,6 +59,11 @@ describe('a release', () => {
     ['with the freeze of another version', { version: '1.0.1' }, '--freeze'],
     ['with a fix that no soak has run', { ledger: { [vm]: pass, [hosts]: pass } }, hosts],
     ['with a fix for which no area is named', { freeze: { ...freeze, fixedAreas: undefined } }, 'fixedAreas'],
+    [
+      'with the areas of an earlier fix',
+      { freeze: { ...freeze, fixedSource: 'then' } },
+      'fixedSource to now',
+    ],
     ['with a misspelled area', { freeze: { ...freeze, fixedAreas: ['host-reboot'] } }, 'host-reboot'],
     ['with uncommitted changes', { uncommitted: ['src/index.ts'] }, 'src/index.ts'],
   ])('is refused %s', (_, change, remedy) => {
@@ -84,6 +89,12 @@ describe('the published results', () => {
 
     expect(text).toMatch(/0 passed on .* 0 only before.*2 have not passed/)
     expect(text).toContain('| Existing hosts | 1 | 0 | 0 | **1** |')
+  })
+
+  test('count no failure from before the freeze', () => {
+    const ledger = { ...complete, [vm]: { ...pass, result: 'failed', freeze: 'former' } }
+
+    expect(soakResults([vm, hosts], ledger, freeze)).toContain('cgroup v2 | 1 | 0 | 0 | 0 |')
   })
 
   test('name the files that failed first', () => {
