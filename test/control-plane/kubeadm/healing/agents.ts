@@ -50,7 +50,8 @@ function startAgent(world: World, self: Host): Host['agent'] {
     afterMs,
     bootMs: 2 * afterMs,
   }
-  const own = healer(options, simulatedHost(world, self))
+  const waiting = {}
+  const own = healer(options, simulatedHost(world, self, waiting))
   const power = world.layout.hasPower ? powerControl(world, self, pool, own) : undefined
   let isTicking = false
   const round = async (): Promise<void> => {
@@ -65,6 +66,7 @@ function startAgent(world: World, self: Host): Host['agent'] {
     isTicking = false
   }
   return {
+    waiting,
     tick: () => void (isTicking || round()),
     notes: () => [...own.notes(), ...(power?.notes() ?? [])],
     isStray: own.isStray,
@@ -184,7 +186,7 @@ function probe(world: World, self: Host, host: Host, client: PoolEtcd): Probe {
 /** The kernel accepts connections for an etcd that hangs. */
 const holdsPorts = (host: Host): boolean => host.isUp || (host.isHanging && host.manifests !== 'none')
 
-function simulatedHost(world: World, self: Host): HealingHost {
+function simulatedHost(world: World, self: Host, waiting: Host['agent']['waiting']): HealingHost {
   const clients = world.pool.map((via) => clientOf(world, self, via))
   const write = (): void => {
     if (self.isReadOnly) throw new Error('read-only file system')
@@ -230,10 +232,12 @@ function simulatedHost(world: World, self: Host): HealingHost {
     },
     permits: async (_, reason) => reason !== undefined && !world.layout.isDryRun,
     disconnect: async () => {},
-    demote: async () => {},
+    async demote() {
+      if (self.hasLostApi) throw new Error('the API is down')
+    },
     recordEvent: (reason, _, host) =>
       void (reason === 'EtcdNeedsOperator' && world.events.push(`${self.name} warns about ${host}`)),
-    reportWaiting: () => {},
+    reportWaiting: (part, reason) => void Object.assign(waiting, { [part]: reason }),
   }
 }
 

@@ -122,6 +122,7 @@ const failures: Record<string, Change> = {
   unlocks: sets({ pause: undefined }),
   'misses-a-change': sets({ isBehind: true }),
   'catches-up': sets({ isBehind: false }),
+  'loses-the-api': sets({ hasLostApi: true }),
   'is-drilled': sets({ isDrilled: true }),
   'cannot-join': sets({ cannotJoin: true }),
   'can-join': sets({ cannotJoin: false }),

@@ -41,6 +41,11 @@ function layoutIn(line: string): Layout {
 const notesOf = (world: World): string[] =>
   notesIn(world).map(({ host, text, inMs }) => `${host}: ${text}${inMs ? ` in ${inWords(inMs)}` : ''}`)
 
+const complaintsIn = ({ pool }: World): string[] =>
+  pool.flatMap(({ name, agent }) =>
+    Object.entries(agent?.waiting ?? {}).flatMap(([part, why]) => (why ? `${name}: ${part}: ${why}` : [])),
+  )
+
 const votersIn = ({ pool }: World): string[] =>
   pool
     .filter((host) => serves(host) && host.leader === host && ownMember(host))
@@ -95,6 +100,7 @@ export async function play([first, ...lines]: readonly string[]): Promise<{
   async function follow(line: string): Promise<string[]> {
     if (line.startsWith('pass ')) return [...(await pass(durationMs(line.slice(5)))), ...notesOf(healed)]
     if (line === 'closed') return healed.pool.filter(({ agent }) => agent?.isStray()).map(({ name }) => name)
+    if (line === 'complaints') return complaintsIn(healed)
     if (line === 'voters') return votersIn(healed)
     if (line === 'settle') {
       onAll(beforeSettling)

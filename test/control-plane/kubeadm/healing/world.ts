@@ -71,8 +71,11 @@ export interface Host extends Disk {
   isDrilled: boolean
   /** It cannot fetch the newest spec. */
   isBehind?: boolean
+  hasLostApi?: boolean
   hasAgent: boolean
   agent?: {
+    /** Why each of its parts waits. */
+    waiting: Record<string, string | undefined>
     tick(): void
     notes(): readonly { host: string; text: string; inMs?: number }[]
     isStalled: boolean

@@ -127,6 +127,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     const step = decideOwn(own, pool)
     if ((await host.permits('change-role', step?.replaceAll('-', ' '))) && step && !wasBusy)
       steps.start(() => host.takeStep(step, pool.members))
+    if (!step && !wasBusy) host.reportWaiting('own role', undefined)
     await pool.report(report)
     return report
   }
@@ -178,6 +179,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
         throw error
       }
       const { leading, warnings = [] } = last
+      host.reportWaiting('labels of spares', leading?.labelProblem)
       if (!leading && !last.isTakingOver) await host.permits('fail-over', undefined)
       const [alarms, plans] = [true, false].map((is) =>
         (leading?.notes ?? []).filter(({ needsOperator }) => !!needsOperator === is),

@@ -25,6 +25,8 @@ export interface Leading {
   leadership: Leadership
   notes: HealingNote[]
   warnings: HealingNote[]
+  /** Why the spares may still have a master's label. */
+  labelProblem: string | undefined
   /** A step was attempted, so the next one may be due. */
   hasActed: boolean
 }
@@ -39,6 +41,7 @@ export function leader(
   const { self, afterMs, bootMs } = options
   let last: { watch: PoolWatch; term: string; atMs: number } | undefined
   let demotedMs = Number.NEGATIVE_INFINITY
+  let labelProblem: string | undefined
 
   return async (pool, { version: etcdVersion, raftTerm }, atMs) => {
     // The timers survive a failed tick, but not a leader change.
@@ -66,12 +69,15 @@ export function leader(
       void host
         .demote([...namesOf(sparesIn(pool)), ...removed])
         .then(() => undefined, messageOf)
-        .then((failure) => host.reportWaiting('labels of spares', failure))
+        .then((failure) => {
+          labelProblem = failure
+        })
     }
     return {
       leadership: { ...leadershipOf(situation), readySpares: readySparesIn(situation) },
       notes: problem ? [...notes, { host: step.host, text: `etcd error: ${problem}` }] : notes,
       warnings: warningsAbout(situation),
+      labelProblem: mayDemote ? labelProblem : undefined,
       hasActed: step !== undefined,
     }
   }
