@@ -67,26 +67,33 @@ test.each([
   expect(decideHealing({ ...pool, ...watch, ...leader }).record?.swap).toEqual(swap)
 })
 
-test("an administrator's new member is not removed for a report of missing data from before it started", () => {
-  const report = { isStandingBy: false, reaches: ['a', 'b'], isListening: false }
-  const leader = { self: 'a', afterMs: 300_000, etcdVersion: '3.6.11', isBooting: false, isDrilled: false }
-  let watch: PoolWatch
-  function stepAfter(seconds: number, isAwaited: boolean) {
-    const hosts = [...'abc'].map((name) => ({
-      name,
-      member: { id: name, state: 'voter', serves: name !== 'c', isAwaited: isAwaited && name === 'c' },
-      report: name === 'c' ? { ...report, lostData: 'its folder is empty' } : report,
-      isReporting: true,
-    }))
-    const pool = { masters: 3, record: emptyRecord, hosts }
-    for (let count = 0; count < seconds; count++)
-      watch = advancePool(watch, pool, { ...leader, elapsedMs: 1_000 })
-    return decideHealing({ ...pool, ...watch, ...leader }).step?.do
-  }
+test.each([
+  ['fresh', 10, 10],
+  ['stale', 20, 5],
+])(
+  "an administrator's new member is not removed at once for a %s report of missing data",
+  (age, keptSeconds, moreSeconds) => {
+    const report = { isStandingBy: false, reaches: ['a', 'b'], isListening: false }
+    const leader = { self: 'a', afterMs: 300_000, etcdVersion: '3.6.11', isBooting: false, isDrilled: false }
+    let watch: PoolWatch
+    function stepAfter(seconds: number, isAwaited: boolean) {
+      const hosts = [...'abc'].map((name) => ({
+        name,
+        member: { id: name, state: 'voter', serves: name !== 'c', isAwaited: isAwaited && name === 'c' },
+        report: name === 'c' ? { ...report, lostData: 'its folder is empty' } : report,
+        isReporting: true,
+        isFresh: age === 'fresh',
+      }))
+      const pool = { masters: 3, record: emptyRecord, hosts }
+      for (let count = 0; count < seconds; count++)
+        watch = advancePool(watch, pool, { ...leader, elapsedMs: 1_000 })
+      return decideHealing({ ...pool, ...watch, ...leader }).step?.do
+    }
 
-  expect([stepAfter(60, true), stepAfter(20, false), stepAfter(5, false)]).toEqual([
-    undefined,
-    undefined,
-    'remove',
-  ])
-})
+    expect([stepAfter(60, true), stepAfter(keptSeconds, false), stepAfter(moreSeconds, false)]).toEqual([
+      undefined,
+      undefined,
+      'remove',
+    ])
+  },
+)
