@@ -73,7 +73,7 @@ function verdictOn(situation: PoolSituation, host: PoolHost): Verdict {
   if (hasLostData(host) && host.member?.isAwaited)
     return countedMs < afterMs ? { inMs: afterMs - countedMs } : {}
   // When that member starts, its host's last report still says that it has no data.
-  const unsureMs = Math.max(noticeMs - brokenMs, (host.isFresh ? noticeMs : reportLastsMs) - stageMs)
+  const unsureMs = Math.max(noticeMs - brokenMs, noticeMs + (host.isFresh ? 0 : reportLastsMs) - stageMs)
   if (hasLostData(host)) return unsureMs > 0 ? { inMs: unsureMs } : {}
   // Only the leader's own connection may be broken.
   if (reportsHealthy(host)) return { leave: 'its own agent reports it healthy' }

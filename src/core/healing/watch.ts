@@ -50,8 +50,8 @@ interface Tick {
  * commands could postpone a failover forever.
  *
  * A voter that an agent reports healthy may not have failed. That time counts at first, because the report may be a dead
- * host's last. It is deducted once the voter responds, or a fresh report says the same. A dispute that outlasts a
- * restart also clears the time of earlier outages.
+ * host's last. It is deducted once the voter responds, or a fresh report says the same. If fresh reports say so for
+ * longer than a restart takes, that also clears the time of earlier outages.
  */
 export function advancePool(
   before: PoolWatch | undefined,
@@ -75,7 +75,7 @@ export function advancePool(
     const disprovedMs = isWorking ? known?.disputesMs.get(name) : undefined
     if (disprovedMs !== undefined) {
       const earlierMs = Math.min(clock.countedMs, last?.countedMs ?? 0) - disprovedMs
-      return { ...clock, countedMs: disprovedMs < noticeMs ? Math.max(0, earlierMs) : 0 }
+      return { ...clock, countedMs: isBroken && disprovedMs >= noticeMs ? 0 : Math.max(0, earlierMs) }
     }
     if (!(votes ? isHeld : isPaused)) return clock
     const maxMs = votes ? Math.max(0, afterMs - graceMs) : Number.POSITIVE_INFINITY

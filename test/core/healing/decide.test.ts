@@ -69,7 +69,7 @@ test.each([
 
 test.each([
   ['fresh', 10, 10],
-  ['stale', 20, 5],
+  ['stale', 35, 1],
 ])(
   "an administrator's new member is not removed at once for a %s report of missing data",
   (age, keptSeconds, moreSeconds) => {

@@ -226,9 +226,11 @@ function simulatedHost(world: World, self: Host, waiting: Host['agent']['waiting
       const isLate = await stall(world, self, true)
       if (isLate && (self.pause || self.manifests !== manifests || self.data !== data || self.work !== work))
         throw new Error('an operator has changed this host meanwhile')
+      if (self.failsSteps === 'before') throw new Error('systemd-run failed')
       write()
       checkOwnStep(world, self, step)
       takeStep(world, self, step)
+      if (self.failsSteps === 'after') throw new Error('the task timed out')
     },
     permits: async (_, reason) => reason !== undefined && !world.layout.isDryRun,
     disconnect: async () => {},

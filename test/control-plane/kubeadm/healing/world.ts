@@ -72,6 +72,7 @@ export interface Host extends Disk {
   /** It cannot fetch the newest spec. */
   isBehind?: boolean
   hasLostApi?: boolean
+  failsSteps?: 'before' | 'after'
   hasAgent: boolean
   agent?: {
     /** Why each of its parts waits. */

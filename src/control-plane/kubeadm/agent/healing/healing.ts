@@ -127,7 +127,8 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     const step = decideOwn(own, pool)
     if ((await host.permits('change-role', step?.replaceAll('-', ' '))) && step && !wasBusy)
       steps.start(() => host.takeStep(step, pool.members))
-    if (!step && !wasBusy) host.reportWaiting('own role', undefined)
+    // Only a complete master has overcome a failed step. A spare that failed to join would fail again.
+    if (etcd === 'serves' && !hasSpareManifests && !wasBusy) host.reportWaiting('own role', undefined)
     await pool.report(report)
     return report
   }

@@ -63,6 +63,7 @@ export function leader(
     const problem = step && (await takeStep(step, pool, options, host).then(() => undefined, messageOf))
     const removed = step?.do === 'remove' && !problem ? [step.host] : []
     const mayDemote = !whyPaused(pool) && !rivalIn(pool) && !manualChangeIn(pool)
+    if (!before || !mayDemote) labelProblem = undefined
     // A failed host cannot remove its own label.
     if (mayDemote && (removed.length > 0 || atMs - demotedMs > demoteEveryMs)) {
       demotedMs = atMs
@@ -77,7 +78,7 @@ export function leader(
       leadership: { ...leadershipOf(situation), readySpares: readySparesIn(situation) },
       notes: problem ? [...notes, { host: step.host, text: `etcd error: ${problem}` }] : notes,
       warnings: warningsAbout(situation),
-      labelProblem: mayDemote ? labelProblem : undefined,
+      labelProblem,
       hasActed: step !== undefined,
     }
   }
