@@ -34,6 +34,9 @@ export const whyNotStartedYet = (heartbeat: Heartbeat | undefined): string | und
 /** The part of `waiting` that reports a data mismatch between etcd members. */
 export const dataPart = (etcd: EtcdName): string => `data of etcd ${etcd}`
 
+/** The part of `waiting` that reports a failed step between spare and master. An idle spare keeps it until its agent restarts. */
+export const rolePart = 'own role'
+
 /** The part of `waiting` that reports why the members could not be compared. */
 export const comparingPart = (etcd: EtcdName): string => `comparing etcd ${etcd}`
 

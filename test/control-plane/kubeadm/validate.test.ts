@@ -5,7 +5,7 @@ import { waitForResults } from '../../../src/control-plane/checks/run.ts'
 import { toleratedByChanges } from '../../../src/control-plane/checks/tolerance.ts'
 import { otherEtcd, recentBackups } from '../../../src/control-plane/kubeadm/checks/backups.ts'
 import { checkHosts } from '../../../src/control-plane/kubeadm/checks/checks.ts'
-import { etcdVoters } from '../../../src/control-plane/kubeadm/checks/observed.ts'
+import { agents, etcdVoters } from '../../../src/control-plane/kubeadm/checks/observed.ts'
 import { KubeApiError } from '../../../src/kube/api/api.ts'
 import { openDestination } from '../../../src/state/backups/destination.ts'
 import { declarationWith } from '../../core/healing/declared.ts'
@@ -44,6 +44,20 @@ test.each([
   ['an error remains from before a recovery', { a: { backups: 'etcdserver: no leader' } }, true],
 ])('the destination: %s', (_, masters, ok) => {
   expect(recentBackups(reporting(masters), declaration.cluster).ok).toBe(ok)
+})
+
+test("a spare's failed join stays in its agent's memory, so the check says how to clear it", () => {
+  const fine = { waiting: {} }
+  const seen = seenWith({
+    nodes: { a: { isGuarded: true } },
+    facts: { a: fine, b: fine, c: fine, d: { waiting: { 'own role': 'read-only file system' } } },
+  })
+
+  expect(agents(seen, declaration.cluster)).toMatchObject({
+    ok: false,
+    reason:
+      'd: own role: read-only file system. If this remains after you fix the cause, run `systemctl restart holdfast-agent.service` there',
+  })
 })
 
 test('a failing destination fails `validate`, but blocks no command that waits for the cluster', async () => {

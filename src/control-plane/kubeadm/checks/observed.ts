@@ -9,9 +9,10 @@ import { counted } from '../../../spec/nearest.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import { isOnlyProtected } from '../../../spec/protection.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
-import { comparingPart, dataPart, repairPart, repairsIn } from '../../../state/store/heartbeats.ts'
+import { comparingPart, dataPart, repairPart, repairsIn, rolePart } from '../../../state/store/heartbeats.ts'
 import { type CheckOutcome, failed, notChecked, outcome } from '../../checks/check.ts'
 import { dryRunNotes, etcdOutcome } from '../../checks/rules.ts'
+import { agentUnit } from '../host/paths.ts'
 import { clusterIn } from '../host/settings.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { rotateCommand, unfinishedRotation } from '../pki/rotation-record.ts'
@@ -130,6 +131,8 @@ export function certificates({ nodes }: ObservedCluster): CheckOutcome {
 /** The checks `etcd-data` and `notifications` cover these. */
 const checkedElsewhere = [dataPart('main'), comparingPart('main'), ...Object.values(notifierParts)]
 
+const restartAgent = `If this remains after you fix the cause, run \`systemctl restart ${agentUnit}\` there`
+
 export function agents({ nodes, facts }: ObservedCluster, cluster: ClusterSpec): CheckOutcome | undefined {
   if (!isManaged(nodes) && !isOnlyProtected(cluster.spec)) return undefined
   const masters = mastersAmong(cluster.spec.hosts ?? []).map(({ name }) => name)
@@ -140,7 +143,9 @@ export function agents({ nodes, facts }: ObservedCluster, cluster: ClusterSpec):
   const problems = hosts.flatMap(([name, { settings, waiting }]) => {
     if (!waiting) return `${name} ${settings ? 'is not running its agent' : 'has no agent'}. ${remedy}`
     return Object.entries(waiting).flatMap(([part, why]) =>
-      part.startsWith(repairPart('')) || checkedElsewhere.includes(part) ? [] : `${name}: ${part}: ${why}`,
+      part.startsWith(repairPart('')) || checkedElsewhere.includes(part)
+        ? []
+        : `${name}: ${part}: ${why}${part === rolePart ? `. ${restartAgent}` : ''}`,
     )
   })
   const unchecked = nodes.flatMap(({ name, unreachable }) =>

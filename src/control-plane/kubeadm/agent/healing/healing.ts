@@ -11,6 +11,7 @@ import {
   needsReplacement,
   votersIn,
 } from '../../../../core/healing/pool.ts'
+import { rolePart } from '../../../../state/store/heartbeats.ts'
 import { memberFile } from '../../host/paths.ts'
 import type { PoolAddress } from '../../host/settings.ts'
 import type { HealingHost } from './healing-host.ts'
@@ -128,7 +129,7 @@ export function healer(options: HealingOptions, host: HealingHost): Healer {
     if ((await host.permits('change-role', step?.replaceAll('-', ' '))) && step && !wasBusy)
       steps.start(() => host.takeStep(step, pool.members))
     // Only a complete master has overcome a failed step. A spare that failed to join would fail again.
-    if (etcd === 'serves' && !hasSpareManifests && !wasBusy) host.reportWaiting('own role', undefined)
+    if (etcd === 'serves' && !hasSpareManifests && !wasBusy) host.reportWaiting(rolePart, undefined)
     await pool.report(report)
     return report
   }
@@ -215,7 +216,7 @@ function stepRunner({ nowMs, reportWaiting }: HealingHost): {
       void step()
         .then(() => undefined, messageOf)
         .then((problem) => {
-          reportWaiting('own role', problem)
+          reportWaiting(rolePart, problem)
           busyUntilMs = nowMs() + (problem ? pausesMs.usual : 0)
         })
     },
