@@ -22,7 +22,7 @@ import { fetchEvents, fetchRepairs } from './observe/events.ts'
 import { publishMoves } from './revisions/publish.ts'
 import { type HostRevisions, hostRevisions } from './revisions/revisions.ts'
 import { surveySpec } from './revisions/sync.ts'
-import type { StepContext } from './steps/step-context.ts'
+import { type StepContext, waitingForApi } from './steps/step-context.ts'
 
 /** The contract, and what the commands for existing hosts need in addition. */
 export interface KubeadmProvider extends ControlPlaneProvider {
@@ -105,7 +105,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       return [...foreign, ...(isOther ? own : [])].map(({ host }) => host)
     },
     access,
-    stepContext: contextOf,
+    stepContext: (cluster) => waitingForApi(contextOf(cluster)),
     async open(declaration) {
       const { cluster } = declaration
       return kubeadmControlPlane({
@@ -144,7 +144,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       const stored = await read(cluster)
       const declaration = step.masters ? withHostRoles(stored, { masters: step.masters }) : stored
       const { changeHosts } = await import('./steps/change-hosts.ts')
-      await changeHosts({ ...contextOf(declaration.cluster), progress, drain }, step)
+      await changeHosts({ ...waitingForApi(contextOf(declaration.cluster)), progress, drain }, step)
     },
     async withOperatorLock(cluster, action, options = {}) {
       const { spec = 'strict' } = options

@@ -1,8 +1,13 @@
 import { once } from 'node:events'
 import { createServer } from 'node:https'
 import { connect } from 'node:net'
-import { expect, onTestFinished, test } from 'vitest'
-import { certificateName, openClients } from '../../../src/control-plane/kubeadm/connect/clients.ts'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { HoldfastError } from '../../../src/base/errors.ts'
+import {
+  certificateName,
+  openClients,
+  patiently,
+} from '../../../src/control-plane/kubeadm/connect/clients.ts'
 import { createAuthority, issueCertificate } from '../../../src/state/pki/certificates.ts'
 import { printed } from './printed.ts'
 
@@ -98,4 +103,37 @@ test('a later caller gets a new probe, after a success and after a failure', asy
 
   only.state.isReady = true
   expect(await clients.readApi((api) => api.rawGet('/version'))).toBe('a')
+})
+
+test('a patient caller waits for an apiserver that is briefly not ready', async () => {
+  const only = await master('a')
+  const clients = clientsOf([only])
+  only.state.isReady = false
+
+  await expect(clients.api()).rejects.toMatchObject({
+    code: 'no-master',
+    remedy: expect.stringContaining('host diagnose'),
+  })
+  const waiting = patiently(clients.readyMaster)()
+  await expect.poll(() => only.state.probes, { timeout: 20_000 }).toBeGreaterThan(1)
+  only.state.isReady = true
+
+  expect((await waiting).host).toBe(only.host)
+})
+
+test('a patient caller does not repeat logins that every master has rejected', async () => {
+  const masters = await Promise.all(['a', 'b'].map(master))
+  const run = vi.fn(() => Promise.reject(new HoldfastError('host-login-failed', 'rejected')))
+  for (const { host } of masters) host.run = run
+
+  await expect(patiently(clientsOf(masters).api)()).rejects.toMatchObject({ code: 'no-master' })
+
+  expect(run).toHaveBeenCalledTimes(2)
+})
+
+test('a patient caller gives up on an apiserver that stays down', async () => {
+  const only = await master('a')
+  only.state.isReady = false
+
+  await expect(patiently(clientsOf([only]).api, 0)()).rejects.toThrow(/No master of shop is responding/)
 })

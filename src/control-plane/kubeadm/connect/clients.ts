@@ -1,9 +1,10 @@
 import type { Duplex } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ports } from '../../../base/constants.ts'
-import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, hasCode, messageOf } from '../../../base/errors.ts'
 import { connectProxy } from '../../../base/exec/connect-proxy.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
+import { retry } from '../../../base/until.ts'
 import { admissionTimeoutMs } from '../../../kube/api/admission.ts'
 import { type KubeApi, type KubeConnection, kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
@@ -72,6 +73,23 @@ const files = {
 /** Other local users can reach the proxy too, so it allows only these ports, which require certificates. */
 export const proxyOn = (host: SshHost, allowed: readonly number[]): Promise<string> =>
   connectProxy(async (address, port) => (allowed.includes(port) ? host.relay(address, port) : undefined))
+
+const isOfSsh = (error: unknown): error is HoldfastError =>
+  error instanceof HoldfastError && error.code.startsWith('host-')
+
+/** A master was reached, but no apiserver is ready. */
+const isNotReady = (error: unknown): boolean =>
+  hasCode(error, 'no-master') && error.cause instanceof AggregateError && !error.cause.errors.every(isOfSsh)
+
+/** Makes a read wait for a ready master. A busy apiserver fails single probes, and there may be no other. */
+export const patiently =
+  <A extends unknown[], T>(read: (...args: A) => Promise<T>, timeoutMs = 60_000) =>
+  (...args: A): Promise<T> =>
+    retry(
+      () => read(...args),
+      { timeoutMs, everyMs: 1_000 },
+      (error) => !isNotReady(error),
+    )
 
 /** Failures are not cached. */
 function oncePerHost<T>(make: (host: SshHost) => Promise<T>): (host: SshHost) => Promise<T> {
@@ -148,18 +166,17 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
       return await Promise.any(masters.map((host) => (host === preferred && leading) || ask(host)))
     } catch (error) {
       const { errors } = error as AggregateError
-      if (errors.length === 1 && errors[0] instanceof HoldfastError && errors[0].code.startsWith('host-'))
-        throw errors[0]
+      if (errors.length === 1 && isOfSsh(errors[0])) throw errors[0]
       const reasons = masters.map(({ name }, at) => `${name}: ${messageOf(errors[at])}`)
-      const remedies = new Set(
-        errors.flatMap(
-          (one) => (one instanceof HoldfastError && one.code.startsWith('host-') && one.remedy) || [],
-        ),
-      )
+      const remedies = new Set(errors.filter(isOfSsh).flatMap(({ remedy }) => remedy ?? []))
+      const otherwise = errors.every(isOfSsh)
+        ? 'Start the hosts, or check that you can `ssh` to them.'
+        : 'Rerun the command. If it fails again, `holdfast host diagnose` shows why.'
       throw new HoldfastError('no-master', `No master of ${cluster} is responding:\n${reasons.join('\n')}`, {
         remedy: reasons.some((reason) => /(?<!password has )expired/.test(reason))
           ? `Run \`holdfast certs renew ${cluster}\`.`
-          : [...remedies].join(' ') || 'Start the hosts, or check that you can `ssh` to them.',
+          : [...remedies].join(' ') || otherwise,
+        cause: error,
       })
     }
   }

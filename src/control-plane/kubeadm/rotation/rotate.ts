@@ -26,7 +26,7 @@ import {
 import { joinedBundles, otherCasIn } from '../pki/trust.ts'
 import { keepingPodsReady, restartKubelet } from '../steps/kubelet.ts'
 import { restartMaster } from '../steps/restart-master.ts'
-import { connected, type StepContext } from '../steps/step-context.ts'
+import { connected, type StepContext, waitingForApi } from '../steps/step-context.ts'
 import { holdsKeys, observeRotation } from './observe.ts'
 import { keyHolders, planRotation } from './plan.ts'
 
@@ -43,7 +43,12 @@ export function kubeadmRotation(context: StepContext, reconnect: () => StepConte
       const tasks = steps.flatMap(({ action, hosts: names }): RotationTask[] => {
         const nodes = names.flatMap((name) => hosts.find(({ node }) => node.name === name)?.node ?? [])
         const run = async ({ progress, step }: RotationRunner): Promise<void> =>
-          runAction({ ...reconnect(), progress }, step, { action, keys, nodes, files: await files() })
+          runAction({ ...waitingForApi(reconnect()), progress }, step, {
+            action,
+            keys,
+            nodes,
+            files: await files(),
+          })
         if (action === 'begin') return ['validate', { action, run }]
         return action === 'end' ? [{ action, run }] : [{ action, run }, 'validate']
       })

@@ -10,6 +10,7 @@ import { kubeApi } from '../../../kube/api/api.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import type { Agents } from '../connect/agents.ts'
+import { patiently } from '../connect/clients.ts'
 import type { Access } from '../observe/access.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 
@@ -27,6 +28,15 @@ export interface StepContext extends Access, Software<Host>, Consent {
   progress(detail: string): void
   warn(message: string): void
 }
+
+/** For changes, which must not stop halfway because the API was not ready for a moment. */
+export const waitingForApi = (context: StepContext): StepContext => ({
+  ...context,
+  api: patiently(context.api),
+  readApi: patiently(context.readApi),
+  readyMaster: patiently(context.readyMaster),
+  observe: patiently(context.observe),
+})
 
 export interface ConnectedNode {
   node: HostNode
