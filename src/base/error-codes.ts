@@ -113,7 +113,7 @@ export const errorCodes = {
       'the [patch](rebooting.md#patches) of `host reboot` failed or replaced kubelet, so the host was not rebooted',
     'host-answers': [badInput, '`host gone` is for lost hosts, but this one is reachable'],
     'host-needed': [badInput, 'the host is a master, and no worker can replace it'],
-    'no-master': 'no master of a cluster on existing hosts can be reached',
+    'no-master': 'no master of a cluster on existing hosts is reachable and ready',
     'balancer-not-ready': 'the load balancer of a cluster on existing hosts does not route to its API',
     'agent-not-installed': 'the agent is not running on an existing host',
     'certificates-not-renewed':

@@ -87,6 +87,22 @@ test('a conversion that chooses no roles keeps a failover', async () => {
   expect(effects()).toEqual([keepsFailover])
 })
 
+test('a conversion changes nothing if it cannot observe what an undo must restore', async () => {
+  const provider = await operation.hostsProvider()
+  const { plan } = provider
+  const busy = () => ({ observe: () => Promise.reject(new Error('busy')) })
+  Object.assign(provider, {
+    stepContext: busy,
+    plan: async (...request) => ({ ...(await plan(...request)), steps: plans.at(-1) }),
+  })
+  const spec = await operation.store.get(keys.clusterSpec('shop'))
+
+  await expect(chooseMasters(true)).rejects.toThrow('busy')
+
+  expect(await operation.store.get(keys.conversion('shop'))).toBeUndefined()
+  expect(await operation.store.get(keys.clusterSpec('shop'))).toEqual(spec)
+})
+
 test('an undo restores the recorded masters after a failover', async () => {
   const record = { masters: [...'abc'], spares: ['d'], isFinished: true }
   await operation.store.put(keys.conversion('shop'), conversionFormat.write(record))

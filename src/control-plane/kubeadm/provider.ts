@@ -144,7 +144,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       const stored = await read(cluster)
       const declaration = step.masters ? withHostRoles(stored, { masters: step.masters }) : stored
       const { changeHosts } = await import('./steps/change-hosts.ts')
-      await changeHosts({ ...waitingForApi(contextOf(declaration.cluster)), progress, drain }, step)
+      await changeHosts({ ...contextOf(declaration.cluster), progress, drain }, step)
     },
     async withOperatorLock(cluster, action, options = {}) {
       const { spec = 'strict' } = options

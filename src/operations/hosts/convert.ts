@@ -57,10 +57,11 @@ export async function convertCluster(
       const { hosts = [], balancer } = asPresent(declared.declaration).cluster.spec
       // An unfinished conversion keeps its record, even if it continues with other masters.
       if (steps.length === 0 || (await readConversion(store, cluster))?.isFinished === false) return
-      const observed = await (await operation.hostsProvider())
-        .access(declared.declaration.cluster)
-        .observe()
-        .catch(() => undefined)
+      const context = (await operation.hostsProvider()).stepContext(declared.declaration.cluster)
+      // Without this observation, the conversion could not be undone completely.
+      const observed = steps.some(({ action }) => action === 'found-cluster')
+        ? undefined
+        : await context.observe()
       const spares = hasSpares(hosts)
         ? hosts.flatMap(({ name, role }) => (role === 'spare' ? name : []))
         : undefined

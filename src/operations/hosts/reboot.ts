@@ -266,6 +266,7 @@ function openGate({ stop }: Operation, run: Run) {
       () => (stop.aborted ? Promise.reject(interrupted(continueHint)) : obstacle().catch(messageOf)),
       { timeoutMs, everyMs: 2_000, progress },
     )
+    if (stop.aborted) throw interrupted(continueHint)
     if (reason === undefined) return observed
     throw new HoldfastError('cluster-incomplete', `The rolling reboot stopped: ${reason}`, {
       remedy: 'Once that is fixed, rerun the command to resume.',

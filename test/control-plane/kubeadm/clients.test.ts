@@ -106,13 +106,14 @@ test('a later caller gets a new probe, after a success and after a failure', asy
 })
 
 test('a patient caller waits for an apiserver that is briefly not ready', async () => {
-  const only = await master('a')
-  const clients = clientsOf([only])
+  const [only, spare] = await Promise.all(['a', 'b'].map(master))
+  spare.host.run = async () => ({ stdout: printed({}) })
+  const clients = clientsOf([only, spare])
   only.state.isReady = false
 
   await expect(clients.api()).rejects.toMatchObject({
     code: 'no-master',
-    remedy: expect.stringContaining('host diagnose'),
+    remedy: expect.stringContaining('host diagnose --cluster shop'),
   })
   const waiting = patiently(clients.readyMaster)()
   await expect.poll(() => only.state.probes, { timeout: 20_000 }).toBeGreaterThan(1)
@@ -129,6 +130,15 @@ test('a patient caller does not repeat logins that every master has rejected', a
   await expect(patiently(clientsOf(masters).api)()).rejects.toMatchObject({ code: 'no-master' })
 
   expect(run).toHaveBeenCalledTimes(2)
+})
+
+test('a patient caller does not wait when several apiservers fail together', async () => {
+  const masters = await Promise.all(['a', 'b', 'c'].map(master))
+  for (const { state } of masters) state.isReady = false
+
+  await expect(patiently(clientsOf(masters).api)()).rejects.toMatchObject({ code: 'no-master' })
+
+  expect(masters.map(({ state }) => state.probes)).toEqual([1, 1, 1])
 })
 
 test('a patient caller gives up on an apiserver that stays down', async () => {

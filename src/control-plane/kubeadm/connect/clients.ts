@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ports } from '../../../base/constants.ts'
-import { HoldfastError, hasCode, messageOf } from '../../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import { connectProxy } from '../../../base/exec/connect-proxy.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { retry } from '../../../base/until.ts'
@@ -77,19 +77,40 @@ export const proxyOn = (host: SshHost, allowed: readonly number[]): Promise<stri
 const isOfSsh = (error: unknown): error is HoldfastError =>
   error instanceof HoldfastError && error.code.startsWith('host-')
 
-/** A master was reached, but no apiserver is ready. */
-const isNotReady = (error: unknown): boolean =>
-  hasCode(error, 'no-master') && error.cause instanceof AggregateError && !error.cause.errors.every(isOfSsh)
+const noApiserver = 'it has no apiserver'
 
-/** Makes a read wait for a ready master. A busy apiserver fails single probes, and there may be no other. */
+/** The cluster's only apiserver is not ready, which may pass. */
+class NotReadyError extends HoldfastError {}
+
+/**
+ * Makes a read wait for a cluster's only apiserver, which fails single probes while it is busy. If several fail
+ * together, etcd may have lost quorum, and a step must not continue on what it observed before.
+ */
 export const patiently =
   <A extends unknown[], T>(read: (...args: A) => Promise<T>, timeoutMs = 60_000) =>
   (...args: A): Promise<T> =>
     retry(
       () => read(...args),
       { timeoutMs, everyMs: 1_000 },
-      (error) => !isNotReady(error),
+      (error) => !(error instanceof NotReadyError),
     )
+
+function noMasterError(cluster: string, masters: readonly SshHost[], errors: unknown[]): HoldfastError {
+  if (errors.length === 1 && isOfSsh(errors[0])) return errors[0]
+  const reasons = masters.map(({ name }, at) => `${name}: ${messageOf(errors[at])}`)
+  const message = `No master of ${cluster} is responding:\n${reasons.join('\n')}`
+  if (reasons.some((reason) => /(?<!password has )expired/.test(reason)))
+    return new HoldfastError('no-master', message, { remedy: `Run \`holdfast certs renew ${cluster}\`.` })
+  if (errors.some(isOfSsh)) {
+    const remedies = new Set(errors.filter(isOfSsh).flatMap(({ remedy }) => remedy ?? []))
+    const remedy = [...remedies].join(' ') || 'Start the hosts, or check that you can `ssh` to them.'
+    return new HoldfastError('no-master', message, { remedy })
+  }
+  const isOnlyOne = errors.filter((error) => messageOf(error) !== noApiserver).length === 1
+  return new (isOnlyOne ? NotReadyError : HoldfastError)('no-master', message, {
+    remedy: `Rerun the command. If it fails again, \`holdfast host diagnose --cluster ${cluster}\` shows why.`,
+  })
+}
 
 /** Failures are not cached. */
 function oncePerHost<T>(make: (host: SshHost) => Promise<T>): (host: SshHost) => Promise<T> {
@@ -124,7 +145,7 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
       ...manifestPlaces('kube-apiserver'),
     ])
     const manifests = manifestsIn(found)
-    if (!manifests['kube-apiserver']) throw new Error('it has no apiserver')
+    if (!manifests['kube-apiserver']) throw new Error(noApiserver)
     // Commands connect on loopback, which stays open.
     if (found.get(statusFile)?.includes(`port, because ${strayReason}`)) throw new Error(strayReason)
     const external = externalEtcdIn(manifests, (path) => found.has(path))
@@ -165,19 +186,7 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
     try {
       return await Promise.any(masters.map((host) => (host === preferred && leading) || ask(host)))
     } catch (error) {
-      const { errors } = error as AggregateError
-      if (errors.length === 1 && isOfSsh(errors[0])) throw errors[0]
-      const reasons = masters.map(({ name }, at) => `${name}: ${messageOf(errors[at])}`)
-      const remedies = new Set(errors.filter(isOfSsh).flatMap(({ remedy }) => remedy ?? []))
-      const otherwise = errors.every(isOfSsh)
-        ? 'Start the hosts, or check that you can `ssh` to them.'
-        : 'Rerun the command. If it fails again, `holdfast host diagnose` shows why.'
-      throw new HoldfastError('no-master', `No master of ${cluster} is responding:\n${reasons.join('\n')}`, {
-        remedy: reasons.some((reason) => /(?<!password has )expired/.test(reason))
-          ? `Run \`holdfast certs renew ${cluster}\`.`
-          : [...remedies].join(' ') || otherwise,
-        cause: error,
-      })
+      throw noMasterError(cluster, masters, (error as AggregateError).errors)
     }
   }
 

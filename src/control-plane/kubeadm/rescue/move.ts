@@ -10,6 +10,7 @@ import { restartDaemonSetPods } from '../../restart-daemonsets.ts'
 import { readHostFacts } from '../host/facts.ts'
 import { configMapPath } from '../observe/observe.ts'
 import type { Move } from '../revisions/moves.ts'
+import { waitingForApi } from '../steps/step-context.ts'
 import { movedFiles, moveOf, movePaths, withMoves } from './moved-files.ts'
 import { isMaster, observeForRescue, type RescueHost } from './observe.ts'
 import {
@@ -140,7 +141,7 @@ export const updateConfigMaps = (
 ): RescueStep => ({
   title: "Update kubeadm's ConfigMaps, and restart kube-proxy and the pod network",
   async run(progress) {
-    const context = connect()
+    const context = waitingForApi(connect())
     const api = await context.api()
     const followed = moves.map(({ from, to }) => `${from}>${to}`).join()
     for (const path of ['kubeadm-config', 'cluster-info', 'kube-proxy'].map(configMapPath)) {

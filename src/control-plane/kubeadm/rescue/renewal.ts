@@ -14,7 +14,7 @@ import { nodesAuthority } from '../manifests/needed-files.ts'
 import { configMapPath } from '../observe/observe.ts'
 import { authorityFiles } from '../pki/rotation-stages.ts'
 import { checkKubeconfigs } from '../steps/masters.ts'
-import { type StepContext, untilReady } from '../steps/step-context.ts'
+import { type StepContext, untilReady, waitingForApi } from '../steps/step-context.ts'
 import { planEtcdRenewal } from './etcd-renewal.ts'
 import { holdsKeys, isMaster, observeForRescue, type RescueHost } from './observe.ts'
 import {
@@ -201,7 +201,7 @@ const publishAuthority = (
 ): RescueStep => ({
   title: 'Publish the CA, and restart kube-proxy, the pod network and CoreDNS',
   async run(progress) {
-    const api = await connect().api()
+    const api = await waitingForApi(connect()).api()
     const path = configMapPath('cluster-info')
     const kubeconfig = withValidAuthority((await api.tryGet<ConfigMap>(path))?.data?.['kubeconfig'] ?? '', ca)
     if (kubeconfig) await api.patch(path, { data: { kubeconfig } })

@@ -14,7 +14,7 @@ import { revertKubelets } from './revert-kubelet.ts'
 import { configureHosts, recordSettings } from './settings.ts'
 import { spreadDns } from './spread-dns.ts'
 import { configurePower, copyAgents, startAgents } from './start-agents.ts'
-import type { StepContext } from './step-context.ts'
+import { type StepContext, waitingForApi } from './step-context.ts'
 import { restoreEndpoint, restoreHosts, undoMasters } from './undo.ts'
 import { upgradeControlPlanes, upgradeNodes } from './upgrade.ts'
 
@@ -60,4 +60,4 @@ const steps: Record<
 export const changeHosts = (
   context: StepContext,
   { action, nodes, taints, goesBack }: ChangeHosts,
-): Promise<void> => steps[action]({ ...context, taints, goesBack }, nodes)
+): Promise<void> => steps[action]({ ...waitingForApi(context), taints, goesBack }, nodes)
