@@ -3,7 +3,7 @@ import { stringify } from 'yaml'
 /** A web server in a namespace of its own, with a claim. */
 export function appObjects(
   name: string,
-  { image = 'holdfast.dev/probe:1', version = 'v1', hasClaim = true } = {},
+  { image = 'holdfast.dev/probe:1', version = 'v1', hasClaim = true, cpu = '' } = {},
 ) {
   const metadata = { name, namespace: name }
   const labels = { app: name }
@@ -12,6 +12,7 @@ export function appObjects(
     name: 'web',
     image,
     imagePullPolicy: 'Never',
+    ...(cpu && { resources: { requests: { cpu } } }),
     readinessProbe: { httpGet: { path: '/', port: 8080 }, periodSeconds: 1, timeoutSeconds: 3 },
   }
   const template = { metadata: { labels: { ...labels, version } }, spec: { containers: [container] } }

@@ -34,6 +34,9 @@ const podsOn = async (member: string, app: string) =>
 const hasAddress = async (cluster: string) =>
   (await sh(hostOf(cluster), 'ip -4 address')).includes(` ${shared()}/`)
 
+/** Four control planes saturate a small computer, where a pod without a CPU request can wait seconds for its turn. */
+const webApp = (name: string) => appObjects(name, { hasClaim: false, cpu: '200m' })
+
 function apply(name: string, objects: object[], ...words: string[]) {
   const file = join(bed.computer, 'app.yaml')
   writeFileSync(file, asYaml(objects))
@@ -111,7 +114,7 @@ test('a hub and two members on hosts share an address, and a foreign cluster joi
   )
 
   console.log(await bed.run([...create, `--address=${shared()}`]))
-  await apply('all', appObjects('all', { hasClaim: false }), '--expose=all:80')
+  await apply('all', webApp('all'), '--expose=all:80')
   await kubectl(hostOf('north'), 'create', 'namespace', 'all')
   const joining = [
     'fleet',
@@ -126,7 +129,7 @@ test('a hub and two members on hosts share an address, and a foreign cluster joi
   })
   await kubectl(hostOf('north'), 'delete', 'namespace', 'all')
   console.log(await bed.run(joining))
-  await apply('one', appObjects('one', { hasClaim: false }), '--clusters=1', '--expose=one:80')
+  await apply('one', webApp('one'), '--clusters=1', '--expose=one:80')
 
   const said = await works()
   console.log(said, await bed.run(['fleet', 'apps']))

@@ -73,8 +73,15 @@ export async function startClient(app: string, given?: string) {
     seen.longestGapMs = Math.max(seen.longestGapMs, Math.round(performance.now() - last))
     last = performance.now()
   }
-  const again = () => {
+  /** By time and reason. */
+  const errors: Record<string, number> = {}
+  const note = ({ code }: NodeJS.ErrnoException) => {
+    const key = `${new Date().toISOString().slice(11, 19)} ${code}`
+    errors[key] = (errors[key] ?? 0) + 1
+  }
+  const again = (error: Error) => {
     seen.retried++
+    note(error)
     return ask(address)
   }
   const requests: Promise<unknown>[] = []
@@ -92,7 +99,7 @@ export async function startClient(app: string, given?: string) {
     isStopped = true
     await Promise.all(requests)
     answered()
-    console.log(`${what}, ${app}: ${JSON.stringify(seen)}`)
+    console.log(`${what}, ${app}: ${JSON.stringify({ ...seen, errors })}`)
     return seen
   }
 }
