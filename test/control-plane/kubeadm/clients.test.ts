@@ -147,3 +147,13 @@ test('a patient caller gives up on an apiserver that stays down', async () => {
 
   await expect(patiently(clientsOf([only]).api, 0)()).rejects.toThrow(/No master of shop is responding/)
 })
+
+test('a patient caller does not take a rejected login for the only apiserver', async () => {
+  const [only, spare] = await Promise.all(['a', 'b'].map(master))
+  only.host.run = vi.fn(() => Promise.reject(new HoldfastError('host-login-failed', 'rejected')))
+  spare.host.run = async () => ({ stdout: printed({}) })
+
+  await expect(patiently(clientsOf([only, spare]).api, 500)()).rejects.toMatchObject({ code: 'no-master' })
+
+  expect(only.host.run).toHaveBeenCalledTimes(1)
+})
